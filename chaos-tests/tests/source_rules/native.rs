@@ -31,7 +31,7 @@ const SERVERS: &[&str] = &[
 /// The modules that may call the foreign routes.
 const FOREIGN: &[&str] = &[
     "node/commands/cli/src/foreign",
-    "node/commands/cli/src/import",
+    "node/commands/cli/src/setup/import",
 ];
 
 /// The reader of files in every format.

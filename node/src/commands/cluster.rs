@@ -1,7 +1,7 @@
 //! `shoal cluster`: its subcommands, and the dispatch to their crates.
 
 use clap::Subcommand;
-use shoal_cli::ssh::{SiteFlag, SshFlags};
+use shoal_cli::setup::ssh::{SiteFlag, SshFlags};
 use shoal_commands::Invocation;
 use shoal_commands::cluster::{self, ClientCluster};
 use shoal_host::failure::Failure;

@@ -58,7 +58,7 @@ fn is_named(flag: &str) -> bool {
 
 fn execute(command: &Command, call: &Invocation) -> Result<ExitCode, Failure> {
     let (target, form) = (call.target, call.form);
-    shoal_cli::trash::unpack_with(|from, root| shoal_volumes::archive::unpack(from, root));
+    shoal_cli::storage::trash::unpack_with(|from, root| shoal_volumes::archive::unpack(from, root));
     match command {
         Command::Client(command) => return on_node(command, call),
         Command::Node(flags) => return node::run(flags),

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use shoal_cli::{say, upgrade};
+use shoal_cli::{say, setup::upgrade};
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 

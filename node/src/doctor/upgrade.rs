@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::HostPort;
-use shoal_cli::upgrade;
+use shoal_cli::setup::upgrade;
 use shoal_client::client::Client;
 use shoal_v1::upgrade::UpgradeStatus;
 

@@ -1,94 +1,53 @@
-//! The commands that call the HTTP API.
+//! The commands that call the HTTP API, grouped as in `shoal help --all`.
+//!
+//! | Module | Commands |
+//! | --- | --- |
+//! | [`status`], [`why`] | `status` and `why` |
+//! | [`spec_files`] | `init`, `validate`, `schema` and `get` |
+//! | [`services`] | `apply`, `plan`, `scale`, deployments, the ingress and networks |
+//! | [`jobs`] | Jobs, lanes and `run` |
+//! | [`tasks`] | `tasks`, `logs`, `exec`, `cp`, `top` and `events` |
+//! | [`storage`] | Images, secrets, volumes and the trash |
+//! | [`agents`] | Agents, sites, drains and maintenance |
+//! | [`setup`] | `cluster`, `upgrade`, `import` and `dashboards` |
+//! | [`access`] | Logins, contexts, tokens, teams and the audit log |
+//! | [`masters`] | `quorum` and `backup` |
+//! | [`frameworks`] | Frameworks, roles and reservations |
+//! | [`kv`], [`members`] | The key-value store; gossip |
+//!
+//! The other modules serve several groups. [`output`] prints, [`definitions`] reads files, [`names`] resolves names,
+//! [`review`] shows consequences, `local` talks to an agent of a site, and `foreign` calls the routes of Marathon,
+//! Chronos and old masters.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
-mod access_log;
+pub mod access;
 pub mod agents;
-pub mod agents_flags;
-pub mod approve;
-pub mod ask;
-pub mod audit;
-pub mod backup;
-pub mod context;
-pub mod copy;
-pub mod dashboards;
 pub mod definitions;
-pub mod drain;
-pub mod events;
-pub mod exec;
-pub mod explain;
-pub mod exposure;
-pub mod files;
 pub mod flags;
 mod foreign;
 pub mod frameworks;
-pub mod fs;
-pub mod get;
 mod group;
-pub mod images;
-pub mod import;
-pub mod ingress;
-pub mod inside_flags;
-pub mod job_run;
-pub mod job_show;
-
 pub mod jobs;
-pub mod join_tokens;
-pub mod keyring;
 pub mod kv;
-pub mod lanes;
-pub mod lifecycle;
 pub mod limits;
 pub mod list;
 mod local;
-mod log_order;
-mod log_position;
-pub mod login;
-pub mod logs;
-pub mod maintenance;
+pub mod masters;
 pub mod members;
-pub mod members_flags;
-mod named_volumes;
 pub mod names;
-pub mod networks;
-mod offsite;
-mod one_off;
 pub mod output;
-mod page;
-mod placement;
-pub mod port_forward;
-pub mod quorum;
-pub mod rebalance;
-pub mod reboot;
-
-pub mod resource_flags;
-pub mod resources;
 pub mod response;
 pub mod review;
-pub mod roles;
-pub mod run;
-pub mod secret;
 pub mod services;
-pub mod site;
+pub mod setup;
 mod site_rollouts;
-pub mod site_settings;
-pub mod ssh;
-pub mod sso;
+pub mod spec_files;
 pub mod status;
-pub mod style;
-pub mod task_commands;
-pub mod task_list;
+pub mod storage;
+mod task_log;
 pub mod tasks;
-pub mod teams;
-pub mod terminal;
-pub mod tokens;
-pub mod top;
-mod top_history;
-pub mod trash;
-
-pub mod upgrade;
-pub mod volumes;
 pub mod why;
 
 pub use output::{print_json, print_text, say};

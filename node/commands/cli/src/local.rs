@@ -12,11 +12,11 @@ use shoal_v1::volumes::VolumeSnapshotList;
 use shoal_v1::warning::Code;
 
 use crate::list::confirm;
+use crate::output::page::span;
 use crate::output::{OutputForm, print_json, printable, say, warn};
-use crate::page::span;
 use crate::response::{parse, parse_slow, to_json};
-use crate::tasks::{Log, Piece};
-use crate::{ask, limits, names};
+use crate::task_log::{Log, Piece};
+use crate::{limits, names, output::ask};
 
 /// Runs `at_agent` if the client's only address is an agent of a site. A failure of the masters never causes a local action.
 pub(crate) fn either<T>(

@@ -9,8 +9,8 @@ use shoal_v1::warning::{Class, Severity, Warning};
 
 use crate::foreign::old_master::lacks_route;
 use crate::list::confirm;
+use crate::output::placement::counted;
 use crate::output::{OutputForm, print_json, report};
-use crate::placement::counted;
 use crate::response::{parse, to_json};
 
 /// What a command does about its consequences.

@@ -5,8 +5,8 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 
 use serde::de::DeserializeOwned;
-use shoal_cli::exposure::selects;
 use shoal_cli::response::read;
+use shoal_cli::services::exposure::selects;
 use shoal_client::client::Client;
 use shoal_http::query::encode;
 use shoal_spec::export::{self, Specs};

@@ -1,7 +1,7 @@
 //! Formats the report of an experiment as text and as JUnit XML.
 
+use shoal_cli::output::style::{Style, Tone};
 use shoal_cli::output::{ColumnOf, calendar, optional, printable, table};
-use shoal_cli::style::{Style, Tone};
 use shoal_v1::experiments::{
     ExperimentEvent, ExperimentReport, ExperimentSummary, ProbeReport, Verdict,
 };

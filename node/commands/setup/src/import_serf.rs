@@ -4,8 +4,8 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use shoal_cli::import::files::{finish, read};
 use shoal_cli::output::{OutputForm, print_json, print_text, warn};
+use shoal_cli::setup::import::files::{finish, read};
 use shoal_config::settings::layers::Layers;
 use shoal_config::settings::{Settings, file};
 use shoal_host::failure::{Exit, Failure};

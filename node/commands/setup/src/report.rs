@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use shoal_cli::join_tokens::{MEMBER_NOTICE, describe};
 use shoal_cli::list::confirm;
 use shoal_cli::output::OutputForm;
+use shoal_cli::setup::join_tokens::{MEMBER_NOTICE, describe};
 use shoal_host::failure::Failure;
 use shoal_host::roles::{NodeRole, NodeRoles};
 use shoal_pki::TrustStore;

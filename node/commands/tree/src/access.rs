@@ -12,28 +12,30 @@ pub enum AccessCommand {
     Token {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_cli::tokens::TokenCommand,
+        command: shoal_cli::access::tokens::TokenCommand,
     },
     /// Limit the roles, priorities and keys of a prefix.
     Team {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_cli::teams::TeamCommand,
+        command: shoal_cli::access::teams::TeamCommand,
     },
     /// Set up single sign-on for people and pipelines.
     Sso {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_cli::sso::SsoCommand,
+        command: shoal_cli::access::sso::SsoCommand,
     },
 }
 
 impl AccessCommand {
     pub(crate) fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
         match self {
-            AccessCommand::Token { command } => shoal_cli::tokens::run(client, form, command),
-            AccessCommand::Team { command } => shoal_cli::teams::run(client, form, command),
-            AccessCommand::Sso { command } => shoal_cli::sso::run(client, form, command),
+            AccessCommand::Token { command } => {
+                shoal_cli::access::tokens::run(client, form, command)
+            }
+            AccessCommand::Team { command } => shoal_cli::access::teams::run(client, form, command),
+            AccessCommand::Sso { command } => shoal_cli::access::sso::run(client, form, command),
         }
     }
 }

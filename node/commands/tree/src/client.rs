@@ -3,24 +3,25 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use shoal_cli::access::context::ContextCommand;
+use shoal_cli::agents::flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
+use shoal_cli::agents::maintenance::MaintenanceCommand;
 use shoal_cli::agents::undrain;
-use shoal_cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
-use shoal_cli::context::ContextCommand;
 use shoal_cli::flags::{
     BackupFlags, DashboardsFlags, EventsFlags, KeyringCommand, OffersFlags, QuorumCommand,
     QuotaCommand, RunFlags, TasksFlags, TeardownFlags, WeightsCommand, WhyFlags,
 };
+use shoal_cli::frameworks::flags::{ReserveFlags, VolumesCommand};
 use shoal_cli::jobs::JobCommand;
-use shoal_cli::maintenance::MaintenanceCommand;
-use shoal_cli::members_flags::MembersCommand;
-use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
-use shoal_cli::secret::SecretCommand;
+use shoal_cli::members::flags::MembersCommand;
 use shoal_cli::services::ServicesCommand;
-use shoal_cli::trash::TrashCommand;
-use shoal_cli::upgrade::UpgradeCommand;
+use shoal_cli::setup::upgrade::UpgradeCommand;
+use shoal_cli::storage::secret::SecretCommand;
+use shoal_cli::storage::trash::TrashCommand;
 use shoal_cli::{
-    agents, backup, context, dashboards, events, frameworks, jobs, keyring, list, maintenance,
-    quorum, resources, roles, run, services, upgrade,
+    access::context, access::keyring, agents, agents::maintenance, frameworks,
+    frameworks::resources, frameworks::roles, jobs, jobs::run, list, masters::backup,
+    masters::quorum, services, setup::dashboards, setup::upgrade, tasks::events,
 };
 use shoal_host::failure::Failure;
 
@@ -32,7 +33,7 @@ use crate::{Invocation, target, version};
 pub enum ClientCommand {
     /// Signing in and out.
     #[command(flatten)]
-    Login(shoal_cli::login::LoginCommand),
+    Login(shoal_cli::access::login::LoginCommand),
     /// Manage contexts: the addresses, CA and token of each cluster.
     Context {
         /// What to do.
@@ -81,7 +82,7 @@ pub enum ClientCommand {
     /// Resume scheduling on an agent; the same as `undrain`.
     Uncordon(UndrainFlags),
     /// Spread the instances of services evenly over the agents.
-    Rebalance(shoal_cli::rebalance::RebalanceFlags),
+    Rebalance(shoal_cli::agents::rebalance::RebalanceFlags),
     /// Mark an agent as permanently gone and give up its tasks.
     Gone(GoneFlags),
     /// Reboot machines, and schedule, start and end maintenance windows.
@@ -94,10 +95,10 @@ pub enum ClientCommand {
     #[command(flatten)]
     Services(ServicesCommand),
     /// Print deployed services and jobs in the native format.
-    Get(shoal_cli::get::GetFlags),
+    Get(shoal_cli::spec_files::get::GetFlags),
     /// Definition files.
     #[command(flatten)]
-    Files(shoal_cli::files::FilesCommand),
+    Files(shoal_cli::spec_files::files::FilesCommand),
     /// List jobs.
     Jobs,
     /// Run, inspect, disable or remove a job.
@@ -110,10 +111,10 @@ pub enum ClientCommand {
     Run(RunFlags),
     /// Lanes.
     #[command(flatten)]
-    Lanes(shoal_cli::lanes::LanesCommand),
+    Lanes(shoal_cli::jobs::lanes::LanesCommand),
     /// Tasks.
     #[command(flatten)]
-    Task(shoal_cli::task_commands::TaskCommand),
+    Task(shoal_cli::tasks::TaskCommand),
     /// Explain why a service, job, task or framework is waiting.
     Why(WhyFlags),
     /// Show the cluster's problems, or the health of one service or job.
@@ -122,7 +123,7 @@ pub enum ClientCommand {
     Site {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_cli::site::SiteCommand,
+        command: shoal_cli::agents::site::SiteCommand,
     },
     /// List roles with their weights, quotas and allocations.
     Roles,
@@ -166,7 +167,7 @@ pub enum ClientCommand {
     /// Print or follow cluster events.
     Events(EventsFlags),
     /// Show or verify the audit log.
-    Audit(shoal_cli::audit::AuditFlags),
+    Audit(shoal_cli::access::audit::AuditFlags),
     /// Manage the Raft quorum of masters.
     Quorum {
         /// The subcommand.
@@ -214,18 +215,18 @@ impl ClientCommand {
             Self::Dashboards(flags) => dashboards::write(&client()?, flags),
             Self::Members(command) => target::on_member(call, command, |_| None),
             Self::Leader => list::leader(&client()?, form),
-            Self::Tasks(flags) => shoal_cli::task_list::tasks(&client()?, form, flags),
+            Self::Tasks(flags) => shoal_cli::tasks::list::tasks(&client()?, form, flags),
             Self::Offers(flags) => frameworks::offers(&client()?, form, flags),
             Self::Agents(flags) => agents::agents(&client()?, form, flags),
-            Self::Drain(flags) => shoal_cli::drain::run(&client()?, form, flags),
+            Self::Drain(flags) => shoal_cli::agents::drain::run(&client()?, form, flags),
             Self::Cordon(flags) => agents::cordon(&client()?, form, &flags.agent),
-            Self::Rebalance(flags) => shoal_cli::rebalance::run(&client()?, form, flags),
+            Self::Rebalance(flags) => shoal_cli::agents::rebalance::run(&client()?, form, flags),
             Self::Undrain(flags) | Self::Uncordon(flags) => undrain(&client()?, form, flags),
             Self::Gone(flags) => agents::gone(&client()?, form, flags),
             Self::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
             Self::Services(command) => services::run(&client()?, form, command),
-            Self::Get(flags) => shoal_cli::get::get(&client()?, form, flags),
-            Self::Files(command) => shoal_cli::files::run(form, command),
+            Self::Get(flags) => shoal_cli::spec_files::get::get(&client()?, form, flags),
+            Self::Files(command) => shoal_cli::spec_files::files::run(form, command),
             Self::Jobs => jobs::jobs(&client()?, form),
             Self::Kv { command } => command.run(&client()?, form),
             Self::Lock(flags) => return flags.run(&client()?),
@@ -241,19 +242,23 @@ impl ClientCommand {
             Self::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
             Self::Quota { command } => roles::quota(&client()?, form, command.as_ref()),
             Self::Status(flags) => shoal_cli::status::status(&client()?, form, flags),
-            Self::Site { command } => shoal_cli::site::run(&client()?, form, command),
+            Self::Site { command } => shoal_cli::agents::site::run(&client()?, form, command),
             Self::Why(flags) => shoal_cli::why::why(&client()?, form, flags),
             Self::Teardown(flags) => frameworks::teardown(&client()?, form, flags),
             Self::Reserve(flags) => resources::reserve(&client()?, form, flags),
             Self::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
             Self::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
-            Self::Secret { command } => shoal_cli::secret::run(&client()?, form, command.as_ref()),
-            Self::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
+            Self::Secret { command } => {
+                shoal_cli::storage::secret::run(&client()?, form, command.as_ref())
+            }
+            Self::Trash { command } => {
+                shoal_cli::storage::trash::run(&client()?, form, command.as_ref())
+            }
             Self::Hosting(command) => command.run(&client()?, form),
             Self::Access(command) => command.run(&client()?, form),
             Self::Completions(flags) => pages::completions(flags, call.program.help()),
             Self::Man(flags) => pages::man(flags, call.program.help()),
-            Self::Audit(flags) => shoal_cli::audit::run(&client()?, form, flags),
+            Self::Audit(flags) => shoal_cli::access::audit::run(&client()?, form, flags),
             Self::Events(flags) => events::events(&client()?, form, flags),
             Self::Frameworks => frameworks::list(&client()?, form),
         }?;

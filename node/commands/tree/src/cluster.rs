@@ -1,10 +1,10 @@
 //! The subcommands of `shoal cluster` that only call the API, or work over SSH.
 
 use clap::Subcommand;
-use shoal_cli::approve::{self, ApproveFlags};
-use shoal_cli::join_tokens::{self, TokenCommand};
-use shoal_cli::lifecycle::{self, LifecycleCommand};
-use shoal_cli::ssh::{self, SiteFlag, SshFlags};
+use shoal_cli::setup::approve::{self, ApproveFlags};
+use shoal_cli::setup::join_tokens::{self, TokenCommand};
+use shoal_cli::setup::lifecycle::{self, LifecycleCommand};
+use shoal_cli::setup::ssh::{self, SiteFlag, SshFlags};
 use shoal_host::failure::Failure;
 
 use crate::Invocation;
@@ -35,7 +35,7 @@ impl ClientCluster {
         match self {
             ClientCluster::Token { command } => join_tokens::run(client, form, command),
             ClientCluster::Approve(flags) => approve::run(client, form, flags),
-            ClientCluster::Backups => shoal_cli::backup::scheduled(client, form),
+            ClientCluster::Backups => shoal_cli::masters::backup::scheduled(client, form),
             ClientCluster::Lifecycle(command) => lifecycle::run(client, form, command),
         }
     }

@@ -12,30 +12,34 @@ pub enum HostingCommand {
     Image {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_cli::images::ImageCommand,
+        command: shoal_cli::storage::images::ImageCommand,
     },
     /// List private networks, or change their address range.
     Networks {
         /// What to do.
         #[command(subcommand)]
-        command: Option<shoal_cli::networks::NetworksCommand>,
+        command: Option<shoal_cli::services::networks::NetworksCommand>,
     },
     /// Route HTTP and HTTPS to services by host name.
     Ingress {
         /// What to do.
         #[command(subcommand)]
-        command: shoal_cli::ingress::IngressCommand,
+        command: shoal_cli::services::ingress::IngressCommand,
     },
 }
 
 impl HostingCommand {
     pub(crate) fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
         match self {
-            HostingCommand::Image { command } => shoal_cli::images::run(client, form, command),
-            HostingCommand::Networks { command } => {
-                shoal_cli::networks::run(client, form, command.as_ref())
+            HostingCommand::Image { command } => {
+                shoal_cli::storage::images::run(client, form, command)
             }
-            HostingCommand::Ingress { command } => shoal_cli::ingress::run(client, form, command),
+            HostingCommand::Networks { command } => {
+                shoal_cli::services::networks::run(client, form, command.as_ref())
+            }
+            HostingCommand::Ingress { command } => {
+                shoal_cli::services::ingress::run(client, form, command)
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The sources of `shoal import` that need no node.
 
 use clap::Subcommand;
-use shoal_cli::import::ImportCommand;
+use shoal_cli::setup::import::ImportCommand;
 use shoal_host::failure::Failure;
 
 use crate::Invocation;
@@ -22,7 +22,9 @@ impl ClientImport {
     pub fn run(&self, call: &Invocation) -> Result<(), Failure> {
         let client = &call.target.client()?;
         match self {
-            ClientImport::Workloads(command) => shoal_cli::import::run(client, call.form, command),
+            ClientImport::Workloads(command) => {
+                shoal_cli::setup::import::run(client, call.form, command)
+            }
             ClientImport::Zookeeper(flags) => flags.run(client, call.form),
         }
     }

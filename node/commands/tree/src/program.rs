@@ -9,7 +9,7 @@ use clap::{ArgMatches, Command, FromArgMatches as _, Subcommand};
 use shoal_auth::credentials::Credential;
 use shoal_auth::join_token::redact;
 use shoal_cli::output::{self, OutputForm, say};
-use shoal_cli::ssh::NodeSettings;
+use shoal_cli::setup::ssh::NodeSettings;
 use shoal_client::client;
 use shoal_client::target::Target;
 use shoal_host::failure::{Exit, Failure};

@@ -1,7 +1,7 @@
 //! The flags of `shoal cluster init` and `join` in the client-only binary, which passes them to the node as text.
 
 use clap::Args;
-use shoal_cli::ssh::{SiteFlag, SshFlags};
+use shoal_cli::setup::ssh::{SiteFlag, SshFlags};
 use shoal_host::roles::NodeRole;
 
 /// The flags that both commands have.

@@ -74,7 +74,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
         {
             return name_completion::run(words);
         }
-        shoal_cli::terminal::prepare();
+        shoal_cli::output::terminal::prepare();
         let (flags, call) = Program { tree, commit }.parse::<Command>();
         crate::exit(
             flags

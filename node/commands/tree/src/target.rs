@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use shoal_cli::members_flags::MembersCommand;
+use shoal_cli::members::flags::MembersCommand;
 use shoal_client::client::Client;
 use shoal_client::target::{TOKEN_VARIABLE, Target};
 use shoal_host::failure::{Exit, Failure};

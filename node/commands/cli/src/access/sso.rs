@@ -12,11 +12,11 @@ use shoal_v1::sso::{
     SsoSettings, provider_path, rule_path,
 };
 
+use crate::access::tokens::PermissionFlags;
 use crate::flags::ago;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, report};
 use crate::response::{read, to_json};
-use crate::tokens::PermissionFlags;
 
 type Claims = serde_json::Map<String, serde_json::Value>;
 

@@ -13,8 +13,8 @@ use shoal_v1::drain::{
     NEEDS_UPGRADE, Phase, migrate_path,
 };
 
+use crate::agents::flags::DrainFlags;
 use crate::agents::{confirmed, cordon, order_path};
-use crate::agents_flags::DrainFlags;
 use crate::foreign::old_master::is_at_level_1;
 use crate::limits;
 use crate::list::confirm;

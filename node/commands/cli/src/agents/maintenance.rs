@@ -32,7 +32,7 @@ pub enum MaintenanceCommand {
     /// End a machine's maintenance, so that its agents can register again.
     Up(MachineFlags),
     /// Drain and reboot machines in turn, and wait for each to return.
-    Reboot(crate::reboot::RebootFlags),
+    Reboot(crate::agents::reboot::RebootFlags),
 }
 
 /// `shoal maintenance schedule`.
@@ -73,7 +73,7 @@ pub fn run(
     let empty = to_json(&Empty {});
     match command {
         None | Some(MaintenanceCommand::List) => list(client, form),
-        Some(MaintenanceCommand::Reboot(flags)) => crate::reboot::run(client, form, flags),
+        Some(MaintenanceCommand::Reboot(flags)) => crate::agents::reboot::run(client, form, flags),
         Some(MaintenanceCommand::Schedule(flags)) => {
             let start = Some(clock::calendar().as_seconds() + flags.after.as_secs_f64());
             let duration = flags.duration.map(|duration| duration.as_secs_f64());

@@ -1,5 +1,13 @@
 //! The commands about agents: the list, `gone`, `cordon`, `undrain`.
 
+pub mod drain;
+pub mod flags;
+pub mod maintenance;
+pub mod rebalance;
+pub mod reboot;
+pub mod site;
+pub mod site_settings;
+
 use serde::Serialize;
 use serde_json::Value;
 use shoal_client::client::Client;
@@ -11,12 +19,12 @@ use shoal_v1::agents::{
 };
 use shoal_v1::drain::Phase;
 
-use crate::agents_flags::{AgentsFlags, GoneFlags, UndrainFlags};
-use crate::ask;
+use self::flags::{AgentsFlags, GoneFlags, UndrainFlags};
 use crate::foreign::old_master::lacks_route;
 use crate::list::confirm;
+use crate::output::ask;
+use crate::output::placement::counted;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, sums};
-use crate::placement::counted;
 use crate::response::{parse, read, to_json};
 
 /// `shoal agents`.

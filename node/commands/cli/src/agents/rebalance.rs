@@ -9,7 +9,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::drain::{MoveStatus, REBALANCE_PATH, RebalancePlan, RebalanceRequest};
 use shoal_v1::tasks::TaskList;
 
-use crate::drain::{is_unsupported, migrations, unsupported};
+use crate::agents::drain::{is_unsupported, migrations, unsupported};
 use crate::flags::seconds;
 use crate::limits;
 use crate::list::confirm;

@@ -8,10 +8,10 @@ use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::sites::{OWN_PATH, PATH, SiteService, SiteStatus, Sites};
 
+use crate::output::page::{Page, span};
+use crate::output::style::Style;
 use crate::output::{OutputForm, print_json, print_text, printable};
-use crate::page::{Page, span};
 use crate::response::{parse, to_json};
-use crate::style::Style;
 
 /// `shoal site`.
 #[derive(Clone, Debug, Subcommand)]
@@ -31,7 +31,7 @@ pub enum SiteCommand {
         service: String,
     },
     /// Change a site's floating address, bandwidth limit, update window or local access.
-    Set(crate::site_settings::SetFlags),
+    Set(crate::agents::site_settings::SetFlags),
 }
 
 /// Runs a command.
@@ -40,7 +40,7 @@ pub enum SiteCommand {
 /// The site is unknown, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &SiteCommand) -> Result<(), Failure> {
     match command {
-        SiteCommand::Set(flags) => crate::site_settings::set(client, form, flags.clone()),
+        SiteCommand::Set(flags) => crate::agents::site_settings::set(client, form, flags.clone()),
         SiteCommand::Clear { service } => crate::local::clear(client, form, service),
         SiteCommand::List => print(form, &all(client)?, write_list),
         SiteCommand::Status { name } => print(form, &one(client, name.as_deref())?, write_status),
@@ -171,7 +171,7 @@ fn write_status(page: &mut Page, site: &SiteStatus) {
             page.field("", &format!("cannot be held by {problem}"));
         }
     }
-    crate::site_settings::write(page, &site.settings);
+    crate::agents::site_settings::write(page, &site.settings);
     let members = site.members.iter().map(|member| {
         let silent = member.silent_seconds.map(span).unwrap_or_default();
         let (name, state) = (member.name.clone(), member.state.clone());
@@ -207,7 +207,7 @@ fn write_status(page: &mut Page, site: &SiteStatus) {
     let lost = Vec::from_iter(lost.map(|(it, lost)| {
         [
             it.service.clone(),
-            crate::volumes::describe_loss(page, lost),
+            crate::storage::volumes::describe_loss(page, lost),
         ]
     }));
     page.table(["SERVICE", "LOST"], lost.into_iter());

@@ -8,9 +8,9 @@ use shoal_v1::sites::{PATH, SiteSettings};
 
 use crate::list::confirm;
 use crate::output::OutputForm;
-use crate::page::Page;
+use crate::output::page::Page;
+use crate::output::style::Style;
 use crate::response::{read, to_json};
-use crate::style::Style;
 
 /// `shoal site set`.
 #[derive(Clone, Debug, Args)]

@@ -21,8 +21,8 @@ use super::files::is_group;
 use super::services::{definition, is_pod, path_of, pods};
 use super::stored::current;
 use crate::definitions::{Definition, Kind};
+use crate::output::placement::effect;
 use crate::output::text_at;
-use crate::placement::effect;
 use crate::response::{found, parse};
 
 /// The newest format level of a master that cannot plan native definitions.

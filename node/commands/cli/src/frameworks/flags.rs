@@ -29,7 +29,7 @@ pub enum VolumesCommand {
     Destroy(DestroyVolumeFlags),
     /// The subcommands that copy data.
     #[command(flatten)]
-    Data(crate::volumes::DataCommand),
+    Data(crate::storage::volumes::DataCommand),
     /// Move an unused named volume to the trash.
     Remove {
         /// The volume's full name, such as shop/pgdata. A service's name gives up its sized volumes on agents that are gone.

@@ -1,5 +1,9 @@
 //! `shoal frameworks`, `shoal offers` and `shoal teardown`.
 
+pub mod flags;
+pub mod resources;
+pub mod roles;
+
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
@@ -8,10 +12,10 @@ use shoal_v1::frameworks::{
 };
 use shoal_v1::responses::Empty;
 
-use crate::ask;
 use crate::flags::{OffersFlags, TeardownFlags};
 use crate::list::{confirm, filtered};
 use crate::names::framework_label;
+use crate::output::ask;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, sums};
 use crate::response::{parse, read, to_json};
 

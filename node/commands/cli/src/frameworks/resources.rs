@@ -11,10 +11,12 @@ use shoal_mesos::resources::to_json;
 use shoal_v1::agents::{self, AgentList, AgentVolume};
 use shoal_v1::tokens::{self, TokenInfo};
 
+use crate::frameworks::flags::{
+    CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand,
+};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, printable, table, text_at};
-use crate::resource_flags::{CreateVolumeFlags, DestroyVolumeFlags, ReserveFlags, VolumesCommand};
-use crate::{named_volumes, response};
+use crate::{response, storage::named_volumes};
 
 /// `shoal reserve`.
 ///
@@ -111,7 +113,7 @@ pub fn volumes(
     match command {
         None | Some(VolumesCommand::List) => list(client, form),
         Some(VolumesCommand::Create(flags)) => create(client, form, flags),
-        Some(VolumesCommand::Data(command)) => crate::volumes::run(client, form, command),
+        Some(VolumesCommand::Data(command)) => crate::storage::volumes::run(client, form, command),
         Some(VolumesCommand::Destroy(flags)) => destroy(client, form, flags),
         Some(VolumesCommand::Remove { volume, review }) => {
             named_volumes::remove(client, form, volume, review)

@@ -1,5 +1,11 @@
 //! `shoal jobs` and `shoal job`.
 
+pub mod lanes;
+pub(crate) mod one_off;
+pub mod run;
+pub mod show;
+pub mod start;
+
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use shoal_api::job::{JobName, Schedule, Trigger};
@@ -13,16 +19,16 @@ use shoal_v1::jobs::{BackfillJob, JobHistory, JobInfo, JobList, JobRun, Ordered,
 use shoal_v1::responses::Empty;
 use shoal_v1::warning::Warning;
 
+use self::start::RunJobFlags;
 use crate::definitions::Definition;
+use crate::foreign;
 use crate::foreign::jobs::{is_unchanged, shown};
-use crate::job_run::{self, RunJobFlags};
 use crate::list::confirm;
 use crate::output::{
     ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, report, say,
     table, text_at,
 };
 use crate::response::{parse, read, to_json};
-use crate::{foreign, job_show};
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
@@ -141,8 +147,8 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
     let done = |line: String| confirm(form, &to_json(&Empty {}), &line);
     let result = match command {
         JobCommand::List => jobs(client, form),
-        JobCommand::Show(flags) => job_show::show(client, form, &flags.job),
-        JobCommand::Run(flags) => return job_run::run(client, form, flags),
+        JobCommand::Show(flags) => show::show(client, form, &flags.job),
+        JobCommand::Run(flags) => return start::run(client, form, flags),
         JobCommand::Kill(flags) => {
             client
                 .post(&own(&flags.job, "kill"), &to_json(&Empty {}))
@@ -262,7 +268,7 @@ fn history(client: &Client, form: OutputForm, flags: &HistoryFlags) -> Result<()
     let JobHistory { runs, .. } = read(&document)?;
     print_rows(form, &document, &runs, &columns)?;
     match flags.tail && form == OutputForm::Table {
-        true => print_text(&job_show::wrote(&runs)),
+        true => print_text(&show::wrote(&runs)),
         false => Ok(()),
     }
 }

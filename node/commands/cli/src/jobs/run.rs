@@ -18,13 +18,13 @@ use shoal_v1::tasks::TaskExit;
 use shoal_v1::warning::Code;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use crate::exec::as_run;
 use crate::flags::RunFlags;
-use crate::job_run::{self, RunJobFlags};
+use crate::jobs::start::{self, RunJobFlags};
 use crate::limits;
 use crate::output::{OutputForm, print_json, print_text, say, warn};
 use crate::response::{parse, to_json};
-use crate::tasks::{Log, Piece};
+use crate::task_log::{Log, Piece};
+use crate::tasks::exec::as_run;
 
 /// What a shell gives for a program that is ended by the signal of a pipe without a reader.
 const BROKEN_PIPE: u8 = 128 + 13;
@@ -60,7 +60,7 @@ impl Follow {
 /// [`Exit::RunFailed`] if Shoal failed; a bad request keeps [`Exit::Usage`].
 pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Failure> {
     if let Some(lane) = &flags.lane {
-        return crate::lanes::run::run(client, form, lane, flags).map_err(as_run);
+        return crate::jobs::lanes::run::run(client, form, lane, flags).map_err(as_run);
     }
     let wanted = to_json(&request(flags));
     if flags.detach {
@@ -269,7 +269,7 @@ async fn attend_one_off(
 ) -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
     let (asked, flags) = (client.clone(), flags.clone());
-    let created = spawn_blocking(move || crate::one_off::create(&asked, &flags));
+    let created = spawn_blocking(move || crate::jobs::one_off::create(&asked, &flags));
     let job = created.await.expect("asking does not panic")?;
     let hint = format!("`shoal job remove {job}` removes the temporary job");
     let run = RunJobFlags {
@@ -280,7 +280,7 @@ async fn attend_one_off(
         arguments: Vec::new(),
     };
     let asked = client.clone();
-    let ended = async move { spawn_blocking(move || job_run::run(&asked, form, &run)).await };
+    let ended = async move { spawn_blocking(move || start::run(&asked, form, &run)).await };
     let outcome = tokio::select! {
         biased;
         wish = signals.wish() => Ok(wish.code()),

@@ -18,7 +18,7 @@ use crate::limits;
 use crate::list::confirm;
 use crate::output::{OutputForm, print_json, printable, say, warn};
 use crate::response::{parse, read, to_json};
-use crate::tasks::{Log, Piece};
+use crate::task_log::{Log, Piece};
 
 /// `shoal job run`.
 #[derive(Args, Clone, Debug)]

@@ -26,7 +26,7 @@ use crate::response::read;
 pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(), Failure> {
     let file = match (&flags.file, &flags.command) {
         (Some(file), None) => file,
-        (None, Some(command)) => return crate::offsite::run(client, form, command),
+        (None, Some(command)) => return crate::masters::offsite::run(client, form, command),
         (Some(_), Some(_)) | (None, None) => {
             let error = "name either a file or a subcommand".to_owned();
             return Err(Failure::new(Exit::Usage, error, ""));

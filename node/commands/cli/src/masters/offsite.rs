@@ -15,7 +15,7 @@ use crate::flags::BackupCommand;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say, warn};
 use crate::response::{parse_slow, to_json};
-use crate::volumes::{Consent, from_backup};
+use crate::storage::volumes::{Consent, from_backup};
 
 const COLUMNS: [ColumnOf<OffsiteItem>; 4] = [
     ColumnOf::new("NAME", |row| row.name.clone()),

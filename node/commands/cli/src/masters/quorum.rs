@@ -8,9 +8,9 @@ use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::quorum::{Quorum, QuorumChange, QuorumChanged, QuorumMaster};
 
-use crate::ask;
 use crate::flags::QuorumCommand;
 use crate::list::confirm;
+use crate::output::ask;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable};
 use crate::response::{read, to_json};
 

@@ -1,5 +1,6 @@
 //! The commands about members, and what is told and asked among them.
 
+pub mod flags;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -13,11 +14,11 @@ use shoal_v1::members::{
 };
 use shoal_v1::responses::Empty;
 
-use crate::list::confirm;
-use crate::members_flags::{
+use self::flags::{
     EventFlags, ForceLeaveFlags, JoinFlags, MembersCommand, MembersFlags, QueryFlags, RttFlags,
     TagsFlags, WaitFlags,
 };
+use crate::list::confirm;
 use crate::output::{
     ColumnOf, OutputForm, optional, print_json, print_rows, print_text, printable,
 };

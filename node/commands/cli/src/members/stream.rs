@@ -5,7 +5,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::member_events::{GossipDetails, GossipEvent};
 
-use crate::members_flags::MonitorFlags;
+use crate::members::flags::MonitorFlags;
 use crate::output::{OutputForm, calendar, optional, print_line, printable};
 
 /// Prints until the node ends, or the reader goes away.

@@ -1,5 +1,11 @@
 //! How results look: a table with columns for people, or the API's JSON as it came.
 
+pub mod ask;
+pub(crate) mod page;
+pub(crate) mod placement;
+pub mod style;
+pub mod terminal;
+
 use std::fmt;
 use std::io::{self, Write};
 

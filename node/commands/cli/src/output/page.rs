@@ -3,8 +3,8 @@
 use shoal_v1::status::{Problem, RolloutStatus, Severity, by_cause};
 
 use crate::limits::STATUS_ROWS;
+use crate::output::style::{Style, Tone};
 use crate::output::{calendar, printable};
-use crate::style::{Style, Tone};
 
 /// Text under construction. Everything from the cluster is made printable before it gets colour.
 #[derive(Debug)]

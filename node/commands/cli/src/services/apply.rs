@@ -356,7 +356,7 @@ impl<'a> Run<'a> {
             Kind::Job => confirm(form, made, &format!("job {} is {state}\n", one.name)),
             Kind::Lane => {
                 let ready =
-                    crate::lanes::readiness(self.client, &one.name, many_sites::wait(flags))?;
+                    crate::jobs::lanes::readiness(self.client, &one.name, many_sites::wait(flags))?;
                 let state = ready.as_deref().unwrap_or(state);
                 confirm(form, made, &format!("lane {} is {state}\n", one.name))
             }

@@ -5,8 +5,8 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::placement::{Forecast, PLAN_PATH, PlanRequest, Shortfall, Unplaced};
 use shoal_v1::services::Plan;
 
+use crate::output::placement;
 use crate::output::printable;
-use crate::placement;
 use crate::response::{found, parse, to_json};
 
 /// `None` from a master of release 0.1.0.

@@ -11,11 +11,11 @@ use shoal_v1::ingress::{
 use shoal_v1::responses::Empty;
 use shoal_workload::model::{Duration, Size};
 
-use crate::exposure::warn_of_agent_names;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, table};
 use crate::response::{read, to_json};
 use crate::review::ReviewFlags;
+use crate::services::exposure::warn_of_agent_names;
 use grants::Change;
 pub use grants::{IssuerCommand, IssuerFlags, WildcardCommand};
 

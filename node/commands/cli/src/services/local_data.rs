@@ -19,7 +19,7 @@ use crate::definitions::Definition;
 use crate::definitions::compose::{Project, volume_name};
 use crate::output::{note, say};
 use crate::response::{found, parse, to_json};
-use crate::{named_volumes, volumes};
+use crate::{storage::named_volumes, storage::volumes};
 
 /// A directory that its volume has not received yet.
 pub(super) struct Upload<'a> {

@@ -20,10 +20,10 @@ use super::local_data;
 use crate::definitions::Definition;
 use crate::definitions::compose::{Project, absolute};
 use crate::limits::NAMED_FILES;
-use crate::named_volumes;
 use crate::output::{note, say, warn};
 use crate::response::{parse_slow, to_json};
-use crate::volumes::upload;
+use crate::storage::named_volumes;
+use crate::storage::volumes::upload;
 
 /// What the cluster lacks.
 #[derive(Default)]
@@ -82,7 +82,7 @@ impl<'a> Edits<'a> {
         };
         note_replacements(client, definitions);
         for (reference, path) in &project.bundles {
-            let loaded = crate::images::loaded(client)?.images;
+            let loaded = crate::storage::images::loaded(client)?.images;
             if !loaded
                 .iter()
                 .any(|it| it.reference == *reference && !it.agents.is_empty())

@@ -9,8 +9,8 @@ use shoal_v1::warning::{Class, Code};
 
 use crate::foreign::old_master::lacks_route;
 use crate::list::confirm;
+use crate::output::page::span;
 use crate::output::{ColumnOf, OutputForm, printable, report, table};
-use crate::page::span;
 use crate::response::read;
 use crate::review::{FailOn, too_old};
 

@@ -7,14 +7,17 @@ pub mod dependencies;
 mod depends_on;
 pub mod deployments;
 pub mod diff;
+pub mod exposure;
 mod fit;
 mod history;
+pub mod ingress;
 mod list;
 mod local_data;
 mod local_edits;
 pub mod loss;
 mod many_sites;
 mod native;
+pub mod networks;
 pub(crate) mod old_master;
 mod operation;
 mod plan;
@@ -414,7 +417,7 @@ impl Lines {
     }
 
     fn of_scaling(id: &str, instances: u32) -> Lines {
-        let target = crate::placement::counted(instances, "instance", "instances");
+        let target = crate::output::placement::counted(instances, "instance", "instances");
         Lines {
             started: format!("{id}: scaling to {target} started"),
             done: format!("{id} is scaled to {target}"),

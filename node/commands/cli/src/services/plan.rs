@@ -20,11 +20,11 @@ use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
 use crate::foreign::plan::{LEGACY, gather};
 use crate::output::Held;
+use crate::output::placement::effect;
 use crate::output::{
     Column, OutputForm, print_json, print_text, report_received, say, table, text_at,
 };
-use crate::placement::effect;
-use crate::{foreign, jobs, lanes, site_rollouts};
+use crate::{foreign, jobs, jobs::lanes, site_rollouts};
 
 /// The JSON output of a plan.
 #[derive(Default)]

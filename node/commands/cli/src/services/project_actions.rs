@@ -17,7 +17,7 @@ use crate::group::{self, Group};
 use crate::list::confirm;
 use crate::output::{OutputForm, say, warn};
 use crate::review::ReviewFlags;
-use crate::{named_volumes, site_rollouts};
+use crate::{site_rollouts, storage::named_volumes};
 
 /// Restarts, suspends, resumes or rolls back a project. It waits for each stage but the last, which `--wait` adds.
 pub(super) fn alter(

@@ -12,9 +12,9 @@ use super::FileFlags;
 use super::sets::{Set, SetFlags};
 use crate::definitions::compose::Project;
 use crate::definitions::{self, Definition, Trial};
-use crate::images;
 use crate::output::{printable, report};
 use crate::response::{found, parse, to_json};
+use crate::storage::images;
 
 /// The options of `shoal apply` and `shoal plan` for images and Compose projects.
 #[derive(Args, Clone, Copy, Debug, Default)]

@@ -20,7 +20,7 @@ use crate::limits::{
 };
 use crate::output::{printable, say, warn};
 use crate::response::parse;
-use crate::tasks::Log;
+use crate::task_log::Log;
 
 /// The interval between the first polls.
 const POLL: Duration = Duration::from_millis(100);

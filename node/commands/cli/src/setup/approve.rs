@@ -9,13 +9,13 @@ use shoal_pki::fingerprint::Fingerprint;
 use shoal_v1::enrollments::{Approval, EnrollmentDecision, EnrollmentList, PATH, WaitingMachine};
 use shoal_v1::warning::Code;
 
-use crate::ask::ask;
-use crate::join_tokens::time;
 use crate::list::confirm;
+use crate::output::ask::ask;
+use crate::output::page::span;
 use crate::output::{ColumnOf, OutputForm, optional, printable, table, warn};
-use crate::page::span;
 use crate::response::{read, to_json};
 use crate::review::ReviewFlags;
+use crate::setup::join_tokens::time;
 
 /// `shoal cluster approve`.
 #[derive(Args, Clone, Debug)]

@@ -13,10 +13,10 @@ use shoal_v1::lifecycle::{
     evict_path,
 };
 
-use crate::ask;
 use crate::limits::{ROTATION_POLL, ROTATION_WAIT};
 use crate::list::confirm;
 use crate::members::some_of;
+use crate::output::ask;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, report};
 use crate::response::{parse, read, to_json};
 use crate::review::ReviewFlags;

@@ -15,8 +15,8 @@ use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, STATUS_PATH, UpgradeStatus};
 use shoal_v1::upgrade_rollout::NodeUpgrade;
 use shoal_v1::warning::{self, Severity};
 
-use crate::backup;
 use crate::list::confirm;
+use crate::masters::backup;
 use crate::output::{
     ColumnOf, OutputForm, optional, print_text, printable, report_received, say, table,
 };

@@ -6,9 +6,9 @@ use shoal_v1::status::{Detail, InstanceStatus, JobStatus, RunStatus, ServiceStat
 use shoal_v1::traffic::ServiceTraffic;
 use shoal_v1::volumes::VolumeProtection;
 
+use crate::output::page::{Page, rollout, span};
+use crate::output::placement;
 use crate::output::printable;
-use crate::page::{Page, rollout, span};
-use crate::placement;
 
 pub(super) fn write(
     page: &mut Page,
@@ -136,7 +136,7 @@ fn protection(page: &mut Page, volumes: &VolumeProtection) {
         .iter()
         .filter(|it| !volumes.unacknowledged.contains(it));
     for lost in volumes.unacknowledged.iter().chain(latest) {
-        let period = crate::volumes::describe_loss(page, lost);
+        let period = crate::storage::volumes::describe_loss(page, lost);
         page.field("Lost", &format!("{name}: {period}"));
     }
 }

@@ -17,11 +17,11 @@ use shoal_v1::traffic::{self, ServiceTraffic};
 use crate::group::{self, Group};
 use crate::limits::STATUS_ROWS;
 use crate::names::{self, Kind};
+pub use crate::output::page::Page;
+use crate::output::style::Style;
 use crate::output::{OutputForm, print_json, print_text};
-pub use crate::page::Page;
 use crate::response::{found, parse};
 use crate::site_rollouts;
-use crate::style::Style;
 pub use detail::job;
 
 /// `shoal status`.
@@ -54,8 +54,12 @@ struct WithTraffic {
 /// # Errors
 /// The name is unknown, the master is too old, or a request fails.
 pub fn status(client: &Client, form: OutputForm, flags: &StatusFlags) -> Result<(), Failure> {
-    let at_agent =
-        || crate::site::print_status(form, &crate::local::status(client, flags.name.as_deref())?);
+    let at_agent = || {
+        crate::agents::site::print_status(
+            form,
+            &crate::local::status(client, flags.name.as_deref())?,
+        )
+    };
     crate::local::either(client, || at_master(client, form, flags), at_agent)
 }
 

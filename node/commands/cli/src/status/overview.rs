@@ -5,7 +5,7 @@ use shoal_v1::published::Published;
 use shoal_v1::status::{JobSummary, Overview, ServiceSummary};
 
 use crate::limits::STATUS_ROWS;
-use crate::page::{Page, rollout};
+use crate::output::page::{Page, rollout};
 
 pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published, lanes: &Lanes) {
     let problems = &overview.problems;

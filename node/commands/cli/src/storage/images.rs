@@ -14,7 +14,7 @@ use crate::definitions::Definition;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows};
 use crate::response::{parse, parse_slow, to_json};
-use crate::top::size;
+use crate::tasks::top::size;
 
 /// `shoal image`.
 #[derive(Clone, Debug, Subcommand)]

@@ -16,9 +16,9 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::responses::Empty;
 
 use crate::list::{confirm, filtered};
+use crate::output::terminal::Raw;
 use crate::output::{ColumnOf, OutputForm, calendar, print_json, print_rows, report_received};
 use crate::review::{Previewed, ReviewFlags};
-use crate::terminal::Raw;
 
 /// `shoal secret`.
 #[derive(Clone, Debug, Subcommand)]

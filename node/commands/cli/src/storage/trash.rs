@@ -11,13 +11,13 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::warning::Code;
 
-use crate::ask;
 use crate::list::confirm;
+use crate::output::ask;
 use crate::output::{
     ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, printable, warn,
 };
 use crate::response::{parse, parse_slow, to_json};
-use crate::top::size;
+use crate::tasks::top::size;
 
 /// `shoal trash`.
 #[derive(Clone, Debug, Subcommand)]
@@ -238,7 +238,7 @@ pub(crate) fn unpack(client: &Client, route: &str, to: &Path) -> Result<String, 
         return Err(Failure::new(Exit::Failed, why, hint));
     }
     let mut stream = client.stream(route)?;
-    let unpack = *UNPACK.get_or_init(|| crate::copy::unpack_volume);
+    let unpack = *UNPACK.get_or_init(|| crate::tasks::copy::unpack_volume);
     unpack(&mut BufReader::new(&mut stream), &directory).map_err(|error| Failure {
         hint: "the copy is incomplete; empty the directory and try again".to_owned(),
         ..failed(error)

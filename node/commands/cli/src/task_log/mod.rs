@@ -1,5 +1,7 @@
 //! The reader of a task's log that `shoal logs` and `shoal run` share.
 
+pub(crate) mod position;
+
 use std::io::{self, Write};
 use std::ops::Range;
 use std::time::Duration;
@@ -9,11 +11,11 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::tasks::LogTimes;
 
+use self::position::{Advance, LogPosition};
 use crate::limits;
-use crate::log_position::{Advance, LogPosition};
 
 /// The API path of `TASK` or `FRAMEWORK/TASK`, with an open query.
-pub(super) fn task_path(task: &str) -> String {
+pub(crate) fn task_path(task: &str) -> String {
     match task.split_once('/') {
         Some((framework, task)) => {
             format!(
@@ -36,7 +38,7 @@ fn logs_path(task: &str, file: &str, begin: &str) -> String {
 
 /// The result of one read of a log.
 #[derive(Debug)]
-pub(super) enum Piece {
+pub(crate) enum Piece {
     /// Bytes were copied, and more may be available.
     More,
     /// No new bytes, but the task is still active.
@@ -49,7 +51,7 @@ pub(super) enum Piece {
 
 /// How far one file of one task was copied.
 #[derive(Clone, Debug)]
-pub(super) struct Log {
+pub(crate) struct Log {
     file: &'static str,
     position: LogPosition,
     /// The age of the first output to copy, until its offset is known.
@@ -61,7 +63,7 @@ pub(super) struct Log {
 
 impl Log {
     /// The start of `stdout` or `stderr`.
-    pub(super) fn new(file: &'static str) -> Log {
+    pub(crate) fn new(file: &'static str) -> Log {
         Log {
             file,
             position: LogPosition::default(),
@@ -72,26 +74,26 @@ impl Log {
     }
 
     /// Skips the output that is older than `since`, and all but the last `tail` lines.
-    pub(super) fn start_at(&mut self, since: Option<Duration>, tail: Option<u64>) {
+    pub(crate) fn start_at(&mut self, since: Option<Duration>, tail: Option<u64>) {
         (self.since, self.tail) = (since, tail);
     }
 
-    pub(super) fn file(&self) -> &'static str {
+    pub(crate) fn file(&self) -> &'static str {
         self.file
     }
 
     /// Whether the last read reached what was then the end of the file.
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.is_at_end
     }
 
     /// The offset of the first byte that has not been copied.
-    pub(super) fn offset(&self) -> u64 {
+    pub(crate) fn offset(&self) -> u64 {
         self.position.offset()
     }
 
     /// When the output from `offset` on was written.
-    pub(super) fn times(
+    pub(crate) fn times(
         &self,
         client: &Client,
         task: &str,
@@ -129,7 +131,7 @@ impl Log {
     }
 
     /// Copies the next piece to this process's stream of the same name.
-    pub(super) fn copy(&mut self, client: &Client, task: &str) -> Result<Piece, Failure> {
+    pub(crate) fn copy(&mut self, client: &Client, task: &str) -> Result<Piece, Failure> {
         match self.file {
             "stderr" => self.copy_to(client, task, &mut io::stderr()),
             _ => self.copy_to(client, task, &mut io::stdout()),
@@ -137,7 +139,7 @@ impl Log {
     }
 
     /// Copies the next piece.
-    pub(super) fn copy_to(
+    pub(crate) fn copy_to(
         &mut self,
         client: &Client,
         task: &str,

@@ -12,10 +12,10 @@ use shoal_portable::{DirBuilderExt as _, OpenOptionsExt as _, symlink};
 use shoal_transfer::Gate;
 use shoal_v1::warning::Code;
 
-use crate::exec::{open, relay, with_path};
 use crate::flags::TaskName;
-use crate::inside_flags::CopyFlags;
 use crate::output::{escaped, warn};
+use crate::tasks::exec::{open, relay, with_path};
+use crate::tasks::flags::CopyFlags;
 
 /// Copies a file or a directory into or out of a running task or a host.
 ///

@@ -12,13 +12,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::flags::TaskName;
-use crate::inside_flags::ExecFlags;
 use crate::limits;
 use crate::names::{self, Need};
+use crate::output::terminal::{self, Raw};
 use crate::output::warn;
 use crate::response::to_json;
-use crate::tasks::task_path;
-use crate::terminal::{self, Raw};
+use crate::task_log::task_path;
+use crate::tasks::flags::ExecFlags;
 
 /// What Ctrl-C sends.
 const INTERRUPT: u8 = 2;

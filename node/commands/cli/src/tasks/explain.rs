@@ -10,7 +10,7 @@ use crate::flags::ExplainFlags;
 use crate::names::{self, Need};
 use crate::output::{OutputForm, calendar, optional, print_json, print_text, printable};
 use crate::response::{read, to_json};
-use crate::tasks::task_path;
+use crate::task_log::task_path;
 
 /// `shoal explain`.
 ///

@@ -9,11 +9,11 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::tasks::{SandboxFile, SandboxFileKind, SandboxListing};
 
-use crate::inside_flags::FsCommand;
 use crate::names::{self, Need};
 use crate::output::{ColumnOf, OutputForm, calendar, print_rows, print_text};
 use crate::response::{parse, read};
-use crate::tasks::task_path;
+use crate::task_log::task_path;
+use crate::tasks::flags::FsCommand;
 
 /// Folders in folders that are copied. More: refused, as a task may nest them without end.
 const DEPTH: usize = 64;

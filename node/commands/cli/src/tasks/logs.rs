@@ -16,11 +16,11 @@ use shoal_v1::tasks::LogTimes;
 use crate::flags::LogsFlags;
 use crate::group::Group;
 use crate::limits;
-use crate::log_order::LogOrder;
 use crate::names::{self, Kind, Need, Resolved, ResolvedTask};
 use crate::output::say;
-use crate::style::{Style, Tone};
-use crate::tasks::{Log, Piece};
+use crate::output::style::{Style, Tone};
+use crate::task_log::{Log, Piece};
+use crate::tasks::log_order::LogOrder;
 
 /// `shoal logs`.
 ///
@@ -28,7 +28,7 @@ use crate::tasks::{Log, Piece};
 /// The name is unknown or has no task, or a log cannot be read.
 pub fn run(client: &Client, flags: &LogsFlags) -> Result<(), Failure> {
     if flags.access {
-        return crate::access_log::run(client, flags);
+        return crate::tasks::access_log::run(client, flags);
     }
     let name = &flags.target.name;
     // The name of a group is also a prefix of the ids of its tasks.

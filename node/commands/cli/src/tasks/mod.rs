@@ -1,5 +1,19 @@
 //! The commands that inspect or act on tasks.
 
+pub(crate) mod access_log;
+pub mod copy;
+pub mod events;
+pub mod exec;
+pub mod explain;
+pub mod flags;
+pub mod fs;
+pub mod list;
+pub(crate) mod log_order;
+pub mod logs;
+pub mod port_forward;
+pub mod top;
+pub(crate) mod top_history;
+
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -7,15 +21,12 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_v1::tasks::KillTask;
 
+use self::flags::{CopyFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags};
 use crate::flags::{ExplainFlags, KillFlags, LogsFlags};
-use crate::inside_flags::{
-    CopyFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags,
-};
 use crate::list::confirm;
 use crate::output::OutputForm;
 use crate::response::to_json;
-use crate::tasks::task_path;
-use crate::{copy, exec, explain, fs, logs, port_forward, top, top_history};
+use crate::task_log::task_path;
 
 /// A command for tasks.
 #[derive(Clone, Debug, Subcommand)]

@@ -9,12 +9,12 @@ use shoal_client::port_forward::{PROTOCOL, PortForward, describe};
 use shoal_host::failure::{Exit, Failure};
 use tokio::sync::Semaphore;
 
-use crate::inside_flags::{PortForwardFlags, PortSpec};
 use crate::limits;
 use crate::names::{self, Kind, Need, Resolved};
 use crate::output::{print_text, say};
 use crate::response::to_json;
-use crate::tasks::task_path;
+use crate::task_log::task_path;
+use crate::tasks::flags::{PortForwardFlags, PortSpec};
 
 /// `shoal port-forward`. It runs until a signal stops the process.
 ///
@@ -63,7 +63,7 @@ fn to_host(client: &Client, agent: &str, spec: &PortSpec) -> Result<(), Failure>
         .map_err(|why| Failure::new(Exit::Usage, why, ""))?;
     let (client, path) = (
         client.clone(),
-        crate::exec::host_path(agent, "port-forward"),
+        crate::tasks::exec::host_path(agent, "port-forward"),
     );
     let connect = move || client.upgrade(&path, &to_json(&request), PROTOCOL);
     // A refusal must end the command now, and not appear at the first connection.

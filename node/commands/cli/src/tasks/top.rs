@@ -6,11 +6,11 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::tasks::{TaskUsage, UsageList};
 
-use crate::inside_flags::{SortBy, StatsFlags, TopFlags};
 use crate::names::{self, Need};
 use crate::output::{ColumnOf, OutputForm, print_json, print_text, say, table};
 use crate::response::parse;
-use crate::tasks::task_path;
+use crate::task_log::task_path;
+use crate::tasks::flags::{SortBy, StatsFlags, TopFlags};
 
 /// To the top left of an empty screen. Source: ECMA-48.
 const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
@@ -96,7 +96,7 @@ pub fn top(client: &Client, form: OutputForm, flags: &TopFlags) -> Result<(), Fa
         if !live {
             return print_text(&text);
         }
-        let rows = crate::terminal::size().map_or(24, |(_, rows)| rows);
+        let rows = crate::output::terminal::size().map_or(24, |(_, rows)| rows);
         let fitting = text.lines().take(usize::from(rows).saturating_sub(1));
         let fitting: Vec<&str> = fitting.collect();
         print_text(&format!("{CLEAR}{}\n", fitting.join("\n")))?;

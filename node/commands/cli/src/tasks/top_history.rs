@@ -12,13 +12,13 @@ use shoal_v1::usage_history::{
 };
 use shoal_v1::warning::Code;
 
-use crate::inside_flags::{SortBy, TopFlags};
 use crate::local;
+use crate::output::page::{Page, span};
+use crate::output::style::Style;
 use crate::output::{OutputForm, calendar, print_json, print_text, printable, warn};
-use crate::page::{Page, span};
 use crate::response::parse;
-use crate::style::Style;
-use crate::top::size;
+use crate::tasks::flags::{SortBy, TopFlags};
+use crate::tasks::top::size;
 
 /// Prints the history of the last `period`.
 pub(crate) fn run(

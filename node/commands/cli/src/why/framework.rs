@@ -3,8 +3,8 @@
 use shoal_v1::why::{FrameworkDiagnosis, OfferObstacles, RoleDiagnosis, TaskDiagnosis};
 
 use crate::names::framework_label;
+use crate::output::placement::{self, counted};
 use crate::output::printable;
-use crate::placement::{self, counted};
 
 pub(super) fn describe(framework: &FrameworkDiagnosis) -> String {
     let mut text = framework.task.as_ref().map(task).unwrap_or_default();

@@ -13,10 +13,10 @@ use shoal_v1::why::{Diagnosis, PATH, ServiceDiagnosis};
 use crate::flags::WhyFlags;
 use crate::group::Group;
 use crate::names::{self, Kind};
+use crate::output::style::Style;
 use crate::output::{OutputForm, print_json, print_text, printable};
 use crate::response::parse;
 use crate::status::{self, Page};
-use crate::style::Style;
 
 /// `shoal why`.
 ///

@@ -2,12 +2,12 @@
 
 use shoal_v1::why::{AgentObstacles, OutageWait, RestoreHold, ServiceDiagnosis};
 
+use crate::output::page::Page;
+use crate::output::placement::{self, counted};
+use crate::output::style::Style;
 use crate::output::{calendar, printable};
-use crate::page::Page;
-use crate::placement::{self, counted};
 use crate::services::deployments::how_far;
 use crate::services::scaling;
-use crate::style::Style;
 
 pub(super) fn describe(service: &ServiceDiagnosis) -> String {
     let mut text = counts(service);

@@ -18,10 +18,10 @@ use shoal_v1::sso::{EXCHANGE_PATH, Exchange, SIGN_OUT_PATH, SignedOut};
 use shoal_v1::tokens::{CreatedToken, TokenInfo};
 use shoal_v1::warning::Code;
 
+use crate::access::tokens::summary;
 use crate::list::confirm;
 use crate::output::{OutputForm, escaped, report, warn};
 use crate::response::{parse, to_json};
-use crate::tokens::summary;
 
 use destination::Destination;
 

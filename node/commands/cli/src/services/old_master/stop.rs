@@ -15,7 +15,7 @@ use crate::response::parse;
 use crate::services::{
     AlterFlags, ChangeFlags, Lines, actions, await_deployment, many_sites, report,
 };
-use crate::{named_volumes, site_rollouts};
+use crate::{site_rollouts, storage::named_volumes};
 
 /// Removes the services and the jobs of a group. Its named volumes and its secrets stay.
 pub(in crate::services) fn stop(

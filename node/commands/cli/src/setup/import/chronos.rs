@@ -7,8 +7,8 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 
-use crate::import::{report, source};
 use crate::output::{Column, OutputForm, text_at};
+use crate::setup::import::{report, source};
 
 /// `shoal import chronos`.
 #[derive(Args, Clone, Debug)]

@@ -8,8 +8,8 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_marathon::{App, absolute};
 
 use crate::foreign::services::{is_pod, path_of, pods};
-use crate::import::{report, source};
 use crate::output::{Column, OutputForm, text_at};
+use crate::setup::import::{report, source};
 
 /// `shoal import marathon`.
 #[derive(Args, Clone, Debug)]

@@ -66,7 +66,7 @@ impl Host {
             "sudo" => Elevation::Sudo,
             "password" if io::stdin().is_terminal() => {
                 let password =
-                    crate::secret::prompt(&format!("Password for sudo on {destination}"));
+                    crate::storage::secret::prompt(&format!("Password for sudo on {destination}"));
                 Elevation::Password(password.map_err(|it| host.failure(&it.to_string(), hint))?)
             }
             "password" => {

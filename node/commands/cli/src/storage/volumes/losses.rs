@@ -7,7 +7,7 @@ use shoal_v1::volumes::{AcknowledgedLosses, LostWrites};
 use super::{Selection, route};
 use crate::list::confirm;
 use crate::output::OutputForm;
-use crate::page::{Page, span};
+use crate::output::page::{Page, span};
 use crate::response::{parse, to_json};
 
 pub(crate) fn describe_loss(page: &Page, lost: &LostWrites) -> String {

@@ -101,5 +101,5 @@ fn route(name: &str, query: &[(&str, Option<&str>)]) -> String {
 }
 
 fn bytes(count: u64) -> String {
-    crate::top::size(Some(count as f64))
+    crate::tasks::top::size(Some(count as f64))
 }

@@ -12,8 +12,8 @@ use shoal_v1::warning::Code;
 use super::snapshots::names;
 use super::{Selection, bytes, route};
 use crate::list::confirm;
+use crate::output::page::span;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, say, warn};
-use crate::page::span;
 use crate::response::{parse_slow, to_json};
 
 /// `shoal volumes restore-points`.
@@ -97,7 +97,7 @@ pub(super) fn files(client: &Client, form: OutputForm, flags: &FilesFlags) -> Re
     } = &contents.point;
     let source = format!("{kind} {id} of {}", calendar(Some(*taken as f64)));
     if let Some(to) = &flags.to {
-        let directory = crate::trash::unpack(client, &path("export", Some(id)), to)?;
+        let directory = crate::storage::trash::unpack(client, &path("export", Some(id)), to)?;
         let line = format!("copied the files of {source} to {}\n", to.display());
         let point = contents.point;
         return confirm(form, &to_json(&Fetched { point, directory }), &line);

@@ -11,10 +11,10 @@ use shoal_v1::volumes::{RestoreVolumes, VolumeRestore};
 use super::transfers::{TransferOptions, finish, unlisted};
 use super::{Selection, route};
 use crate::list::confirm;
+use crate::output::page::span;
 use crate::output::{OutputForm, calendar, printable, say};
-use crate::page::span;
 use crate::response::{parse_slow, to_json};
-use crate::{ask, local};
+use crate::{local, output::ask};
 
 /// `shoal volumes restore`.
 #[derive(Clone, Debug, Args)]

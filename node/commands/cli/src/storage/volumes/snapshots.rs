@@ -8,8 +8,8 @@ use shoal_v1::volumes::{SnapshotVolume, VolumeSnapshot, VolumeSnapshotList};
 
 use super::{NameFilter, Selection, bytes, route};
 use crate::list::confirm;
+use crate::output::page::span;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows};
-use crate::page::span;
 use crate::response::{parse, parse_slow, to_json};
 
 /// `shoal volumes delete-snapshot`.

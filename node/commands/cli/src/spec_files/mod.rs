@@ -1,0 +1,4 @@
+//! The commands for definition files.
+
+pub mod files;
+pub mod get;
