@@ -14,108 +14,107 @@ use shoal_membership::{EventBody, EventName};
 use shoal_v1::members::{ChangeTags, MemberInfo, NewUserEvent, RemoveMember};
 use shoal_v1::responses::Empty;
 
+use super::list;
 use super::{Call, Outcome, bad, ended, payload};
 
-impl Call<'_> {
-    /// The node leaves in good order, and its process ends.
-    pub fn leave(&self) -> Outcome {
-        match self.api.leave.get() {
-            Some(leave) => leave.stop(),
-            None => return Err(ended(&shoal_gossip_shell::gossip::Ended)),
-        }
-        Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
+/// The node leaves in good order, and its process ends.
+pub fn leave(call: &Call<'_>) -> Outcome {
+    match call.api.leave.get() {
+        Some(leave) => leave.stop(),
+        None => return Err(ended(&shoal_gossip_shell::gossip::Ended)),
     }
+    Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
+}
 
-    /// Takes a member that failed off the list, and out of the ledger if this node is a master.
-    pub async fn remove(&self) -> Outcome {
-        let RemoveMember { member, prune } = self.json()?;
-        let found = match find(&self.gossip.members(), &member) {
-            Ok(found) => found,
-            Err(unknown) => return self.remove_forgotten(&member).await?.ok_or(unknown),
-        };
-        if !matches!(found.status, MemberStatus::Failed | MemberStatus::Left) {
-            return Err(Box::new(reply::problem(
-                StatusCode::CONFLICT,
-                format!(
-                    "member {member} is {}; only a failed member can be removed",
-                    found.status
-                ),
-                "",
-                "to remove a live node, run `shoal leave --addr` with its API address",
-            )));
-        }
-        let how = match prune {
-            true => Removal::Prune,
-            false => Removal::Leave,
-        };
-        if prune || found.status == MemberStatus::Failed {
-            let removed = self.gossip.remove(found.id, how).await;
-            removed.map_err(|error| ended(&error))?;
-        }
-        // The leader deletes the record of a member that has left, but may never see a pruned one leave.
-        if let Some((master, node, _)) = self.known(&found.id.to_string())
-            && let Err(error) = known_members::forget(master, node).await
-        {
-            tracing::warn!(%node, %error, "a removed member may stay a known member");
-        }
-        Ok(reply::json(StatusCode::OK, &super::row(&found)))
+/// Takes a member that failed off the list, and out of the ledger if this node is a master.
+pub async fn remove(call: &Call<'_>) -> Outcome {
+    let RemoveMember { member, prune } = call.json()?;
+    let found = match find(&call.gossip.members(), &member) {
+        Ok(found) => found,
+        Err(unknown) => return remove_forgotten(call, &member).await?.ok_or(unknown),
+    };
+    if !matches!(found.status, MemberStatus::Failed | MemberStatus::Left) {
+        return Err(Box::new(reply::problem(
+            StatusCode::CONFLICT,
+            format!(
+                "member {member} is {}; only a failed member can be removed",
+                found.status
+            ),
+            "",
+            "to remove a live node, run `shoal leave --addr` with its API address",
+        )));
     }
+    let how = match prune {
+        true => Removal::Prune,
+        false => Removal::Leave,
+    };
+    if prune || found.status == MemberStatus::Failed {
+        let removed = call.gossip.remove(found.id, how).await;
+        removed.map_err(|error| ended(&error))?;
+    }
+    // The leader deletes the record of a member that has left, but may never see a pruned one leave.
+    if let Some((master, node, _)) = known(call, &found.id.to_string())
+        && let Err(error) = known_members::forget(master, node).await
+    {
+        tracing::warn!(%node, %error, "a removed member may stay a known member");
+    }
+    Ok(reply::json(StatusCode::OK, &super::row(&found)))
+}
 
-    /// Removes a node that only the ledger remembers. `None` if there is none.
-    async fn remove_forgotten(&self, wanted: &str) -> Result<Option<Reply>, Box<Reply>> {
-        let Some((master, node, known)) = self.known(wanted) else {
-            return Ok(None);
-        };
-        let forgotten = known_members::forget(master, node).await;
-        forgotten.map_err(|refused| Box::new(crate::v1::refusal(&refused)))?;
-        let row = MemberInfo {
-            id: node.to_string(),
-            name: Some(known.name),
-            addr: known.gossip,
-            status: MemberStatus::Failed.as_str().to_owned(),
-            tags: [("http", known.http), ("roles", known.roles)]
-                .map(|(key, value)| (key.to_owned(), value))
-                .into(),
-            generation: known.generation,
-        };
-        Ok(Some(reply::json(StatusCode::OK, &row)))
-    }
+/// Removes a node that only the ledger remembers. `None` if there is none.
+async fn remove_forgotten(call: &Call<'_>, wanted: &str) -> Result<Option<Reply>, Box<Reply>> {
+    let Some((master, node, known)) = known(call, wanted) else {
+        return Ok(None);
+    };
+    let forgotten = known_members::forget(master, node).await;
+    forgotten.map_err(|refused| Box::new(crate::v1::refusal(&refused)))?;
+    let row = MemberInfo {
+        id: node.to_string(),
+        name: Some(known.name),
+        addr: known.gossip,
+        status: MemberStatus::Failed.as_str().to_owned(),
+        tags: [("http", known.http), ("roles", known.roles)]
+            .map(|(key, value)| (key.to_owned(), value))
+            .into(),
+        generation: known.generation,
+    };
+    Ok(Some(reply::json(StatusCode::OK, &row)))
+}
 
-    /// This node's master and its record of the node with this name or id.
-    fn known(&self, wanted: &str) -> Option<(&Mailbox, NodeId, KnownMember)> {
-        let records = self.api.board.watch_records().borrow().records.clone();
-        let mut all = records.list::<KnownMember>();
-        let (id, known) = all.find(|(id, it)| *id == wanted || it.name == wanted)?;
-        Some((self.api.master.get()?, id.parse().ok()?, known))
-    }
+/// This node's master and its record of the node with this name or id.
+fn known<'a>(call: &Call<'a>, wanted: &str) -> Option<(&'a Mailbox, NodeId, KnownMember)> {
+    let records = call.api.board.watch_records().borrow().records.clone();
+    let mut all = records.list::<KnownMember>();
+    let (id, known) = all.find(|(id, it)| *id == wanted || it.name == wanted)?;
+    Some((call.api.master.get()?, id.parse().ok()?, known))
+}
 
-    /// Changes the tags that an operator gave this node.
-    pub async fn tags(&self) -> Outcome {
-        let ChangeTags { set, delete } = self.json()?;
-        let change = TagChange {
-            set: (set.into_iter())
-                .map(|(key, value)| (Arc::from(key), Arc::from(value)))
-                .collect(),
-            delete: delete.into_iter().map(Arc::from).collect(),
-        };
-        let changed = self.gossip.change_tags(change).await;
-        match changed.map_err(|error| ended(&error))? {
-            Ok(()) => self.own().await,
-            Err(error) => Err(bad(error.to_string(), "")),
-        }
+/// Changes the tags that an operator gave this node.
+pub async fn tags(call: &Call<'_>) -> Outcome {
+    let ChangeTags { set, delete } = call.json()?;
+    let change = TagChange {
+        set: (set.into_iter())
+            .map(|(key, value)| (Arc::from(key), Arc::from(value)))
+            .collect(),
+        delete: delete.into_iter().map(Arc::from).collect(),
+    };
+    let changed = call.gossip.change_tags(change).await;
+    match changed.map_err(|error| ended(&error))? {
+        Ok(()) => list::own(call).await,
+        Err(error) => Err(bad(error.to_string(), "")),
     }
+}
 
-    /// Tells everyone an event.
-    pub async fn event(&self) -> Outcome {
-        let event: NewUserEvent = self.json()?;
-        let name = event_name(&event.name)?;
-        let payload = payload(event.payload, event.payload_base64)?;
-        let body = EventBody::new(name, payload, event.coalesce)
-            .map_err(|error| bad(format!("cannot send the event: {error}"), ""))?;
-        let told = self.gossip.tell(body).await;
-        told.map_err(|error| ended(&error))?;
-        Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
-    }
+/// Tells everyone an event.
+pub async fn event(call: &Call<'_>) -> Outcome {
+    let event: NewUserEvent = call.json()?;
+    let name = event_name(&event.name)?;
+    let payload = payload(event.payload, event.payload_base64)?;
+    let body = EventBody::new(name, payload, event.coalesce)
+        .map_err(|error| bad(format!("cannot send the event: {error}"), ""))?;
+    let told = call.gossip.tell(body).await;
+    told.map_err(|error| ended(&error))?;
+    Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
 }
 
 /// A name that people may use.

@@ -16,53 +16,51 @@ use tokio::time::{Instant, timeout_at};
 use super::{Call, Outcome, bad, ended};
 use crate::limits;
 
-impl Call<'_> {
-    /// Joins through any of the addresses, now and from time to time until it works. Tells who answered
-    /// within a moment.
-    pub async fn join(&self) -> Outcome {
-        let JoinMembers { addresses } = self.json()?;
-        if addresses.is_empty() {
-            return Err(bad("at least one join address is required", ""));
-        }
-        let limit = shoal_membership::limits::SEEDS;
-        if addresses.len() > limit {
-            let error = format!(
-                "{} addresses were given, but the limit is {limit}",
-                addresses.len()
-            );
-            return Err(bad(error, ""));
-        }
-        let seeds: Result<Vec<_>, _> = addresses.iter().map(|a| parse_host_port(a)).collect();
-        let seeds = seeds.map_err(|error| bad(error, ""))?;
-        let until = Instant::now() + limits::JOIN_ANSWERS;
-        let mut answers = self.gossip.answers();
-        // Names too, as what they mean may change before it works.
-        let names = seeds.iter().filter(|seed| seed.ip().is_none());
-        let joined = self.gossip.join(names.cloned().collect()).await;
-        joined.map_err(|error| ended(&error))?;
-        let mut silent = resolve(&seeds, until).await;
-        let found = silent.iter().flat_map(|(_, found)| found);
-        let found = found.map(|at| HostPort::new(&at.ip().to_string(), at.port()));
-        let joined = self.gossip.join(found.collect()).await;
-        joined.map_err(|error| ended(&error))?;
-        while !silent.is_empty() {
-            match timeout_at(until, answers.recv()).await {
-                Ok(Ok(seed)) => silent.retain(|(_, found)| !found.contains(&seed)),
-                Ok(Err(RecvError::Lagged(_))) => {}
-                Ok(Err(RecvError::Closed)) | Err(_) => break,
-            }
-        }
-        let picture = self.gossip.picture().await.map_err(|error| ended(&error))?;
-        let document = JoinResult {
-            contacted: seeds.len() - silent.len(),
-            silent: silent
-                .iter()
-                .map(|(at, _)| addresses[*at].clone())
-                .collect(),
-            name_taken_by: picture.name_holder.map(|id| id.to_string()),
-        };
-        Ok(reply::json(StatusCode::OK, &document))
+/// Joins through any of the addresses, now and from time to time until it works. Tells who answered
+/// within a moment.
+pub async fn join(call: &Call<'_>) -> Outcome {
+    let JoinMembers { addresses } = call.json()?;
+    if addresses.is_empty() {
+        return Err(bad("at least one join address is required", ""));
     }
+    let limit = shoal_membership::limits::SEEDS;
+    if addresses.len() > limit {
+        let error = format!(
+            "{} addresses were given, but the limit is {limit}",
+            addresses.len()
+        );
+        return Err(bad(error, ""));
+    }
+    let seeds: Result<Vec<_>, _> = addresses.iter().map(|a| parse_host_port(a)).collect();
+    let seeds = seeds.map_err(|error| bad(error, ""))?;
+    let until = Instant::now() + limits::JOIN_ANSWERS;
+    let mut answers = call.gossip.answers();
+    // Names too, as what they mean may change before it works.
+    let names = seeds.iter().filter(|seed| seed.ip().is_none());
+    let joined = call.gossip.join(names.cloned().collect()).await;
+    joined.map_err(|error| ended(&error))?;
+    let mut silent = resolve(&seeds, until).await;
+    let found = silent.iter().flat_map(|(_, found)| found);
+    let found = found.map(|at| HostPort::new(&at.ip().to_string(), at.port()));
+    let joined = call.gossip.join(found.collect()).await;
+    joined.map_err(|error| ended(&error))?;
+    while !silent.is_empty() {
+        match timeout_at(until, answers.recv()).await {
+            Ok(Ok(seed)) => silent.retain(|(_, found)| !found.contains(&seed)),
+            Ok(Err(RecvError::Lagged(_))) => {}
+            Ok(Err(RecvError::Closed)) | Err(_) => break,
+        }
+    }
+    let picture = call.gossip.picture().await.map_err(|error| ended(&error))?;
+    let document = JoinResult {
+        contacted: seeds.len() - silent.len(),
+        silent: silent
+            .iter()
+            .map(|(at, _)| addresses[*at].clone())
+            .collect(),
+        name_taken_by: picture.name_holder.map(|id| id.to_string()),
+    };
+    Ok(reply::json(StatusCode::OK, &document))
 }
 
 /// Where each seed is, by its number; nowhere if its name does not say so in time.

@@ -142,64 +142,62 @@ pub fn row(member: &Member) -> MemberInfo {
     }
 }
 
-impl Call<'_> {
-    /// The round trip between two members, as their coordinates tell.
-    pub async fn distance(&self) -> Outcome {
-        let members = self.gossip.members();
-        let mut ends = Vec::new();
-        for key in ["from", "to"] {
-            let end = match query(self.query, key) {
-                Some(name) => find(&members, &name)?,
-                None => {
-                    self.gossip
-                        .picture()
-                        .await
-                        .map_err(|error| ended(&error))?
-                        .me
-                }
-            };
-            ends.push(end);
-        }
-        let (from, to) = (&ends[0], &ends[1]);
-        let trip = self.gossip.rtt(from.id, to.id).await;
-        let Some(trip) = trip.map_err(|error| ended(&error))? else {
-            return Err(Box::new(reply::problem(
-                StatusCode::CONFLICT,
-                "the network coordinates of one of the two members are not known yet",
-                "",
-                "probes measure the coordinates; retry in a few seconds",
-            )));
+/// The round trip between two members, as their coordinates tell.
+pub async fn distance(call: &Call<'_>) -> Outcome {
+    let members = call.gossip.members();
+    let mut ends = Vec::new();
+    for key in ["from", "to"] {
+        let end = match query(call.query, key) {
+            Some(name) => find(&members, &name)?,
+            None => {
+                call.gossip
+                    .picture()
+                    .await
+                    .map_err(|error| ended(&error))?
+                    .me
+            }
         };
-        let name = |member: &Member| member.name.as_ref().map(|name| name.as_str().to_owned());
-        let document = RoundTrip {
-            from: name(from),
-            to: name(to),
-            rtt_seconds: trip.as_secs_f64(),
-        };
-        Ok(reply::json(StatusCode::OK, &document))
+        ends.push(end);
     }
+    let (from, to) = (&ends[0], &ends[1]);
+    let trip = call.gossip.rtt(from.id, to.id).await;
+    let Some(trip) = trip.map_err(|error| ended(&error))? else {
+        return Err(Box::new(reply::problem(
+            StatusCode::CONFLICT,
+            "the network coordinates of one of the two members are not known yet",
+            "",
+            "probes measure the coordinates; retry in a few seconds",
+        )));
+    };
+    let name = |member: &Member| member.name.as_ref().map(|name| name.as_str().to_owned());
+    let document = RoundTrip {
+        from: name(from),
+        to: name(to),
+        rtt_seconds: trip.as_secs_f64(),
+    };
+    Ok(reply::json(StatusCode::OK, &document))
+}
 
-    /// This node, and how its gossip is.
-    pub async fn own(&self) -> Outcome {
-        let picture = self.gossip.picture().await.map_err(|error| ended(&error))?;
-        let mut counts = BTreeMap::new();
-        for member in self.gossip.members().iter() {
-            *counts
-                .entry(member.status.as_str().to_owned())
-                .or_insert(0_u64) += 1;
-        }
-        let ((news, broadcasts), (asked, open)) = (picture.queued, picture.queries);
-        let document = LocalMember {
-            member: row(&picture.me),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            members: counts,
-            joined: picture.joined,
-            name_taken_by: picture.name_holder.map(|id| id.to_string()),
-            event_time: picture.clocks.event.0,
-            query_time: picture.clocks.query.0,
-            queued: GossipQueues { news, broadcasts },
-            queries: OpenQueries { asked, open },
-        };
-        Ok(reply::json(StatusCode::OK, &document))
+/// This node, and how its gossip is.
+pub async fn own(call: &Call<'_>) -> Outcome {
+    let picture = call.gossip.picture().await.map_err(|error| ended(&error))?;
+    let mut counts = BTreeMap::new();
+    for member in call.gossip.members().iter() {
+        *counts
+            .entry(member.status.as_str().to_owned())
+            .or_insert(0_u64) += 1;
     }
+    let ((news, broadcasts), (asked, open)) = (picture.queued, picture.queries);
+    let document = LocalMember {
+        member: row(&picture.me),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        members: counts,
+        joined: picture.joined,
+        name_taken_by: picture.name_holder.map(|id| id.to_string()),
+        event_time: picture.clocks.event.0,
+        query_time: picture.clocks.query.0,
+        queued: GossipQueues { news, broadcasts },
+        queries: OpenQueries { asked, open },
+    };
+    Ok(reply::json(StatusCode::OK, &document))
 }

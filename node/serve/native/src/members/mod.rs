@@ -72,7 +72,7 @@ pub async fn execute(
     let Some(gossip) = api.gossip.get() else {
         return *ended(&Ended);
     };
-    let call = Call {
+    let call = &Call {
         api,
         caller,
         gossip,
@@ -80,16 +80,16 @@ pub async fn execute(
         body,
     };
     let outcome = match which {
-        Members::List | Members::Own => call.own().await,
-        Members::Stream => call.stream(),
-        Members::Distance => call.distance().await,
-        Members::Join => call.join().await,
-        Members::Leave => call.leave(),
-        Members::Remove => call.remove().await,
-        Members::Tags => call.tags().await,
-        Members::Event => call.event().await,
-        Members::Query => call.ask().await,
-        Members::Reachability => call.reachability().await,
+        Members::List | Members::Own => list::own(call).await,
+        Members::Stream => stream::stream(call),
+        Members::Distance => list::distance(call).await,
+        Members::Join => join::join(call).await,
+        Members::Leave => change::leave(call),
+        Members::Remove => change::remove(call).await,
+        Members::Tags => change::tags(call).await,
+        Members::Event => change::event(call).await,
+        Members::Query => query::ask(call).await,
+        Members::Reachability => query::reachability(call).await,
     };
     outcome.unwrap_or_else(|refusal| *refusal)
 }

@@ -29,104 +29,100 @@ struct Gathered {
     end: Option<QueryEnd>,
 }
 
-impl Call<'_> {
-    /// Asks, and gathers until all that are meant have acknowledged and answered, or time is over.
-    pub async fn ask(&self) -> Outcome {
-        let ask: NewQuery = self.json()?;
-        let name = event_name(&ask.name)?;
-        let payload = payload(ask.payload, ask.payload_base64)?;
-        let nodes: Result<Vec<_>, _> = ask.nodes.iter().map(|name| Name::new(name)).collect();
-        let nodes = nodes.map_err(|error| bad(error.to_string(), ""))?;
-        let tags: Vec<(Arc<str>, Arc<str>)> = (ask.tags.iter())
-            .map(|(key, value)| (Arc::from(key.as_str()), Arc::from(value.as_str())))
-            .collect();
-        let filter =
-            Filter::new(nodes.clone(), &tags).map_err(|error| bad(error.to_string(), ""))?;
-        let options = QueryOptions {
-            nodes,
-            tags,
-            acks: true,
-            timeout: timeout(ask.timeout_seconds)?,
-            relay: ask.relay,
-        };
-        let request = QueryRequest::new(name, payload, options).map_err(|error| refused(&error))?;
-        let meant = living(&self.gossip.members(), |member| filter.matches(member));
-        let gathered = self.gather(request, &meant, true).await?;
-        let document = QueryResult {
-            asked: meant.len(),
-            acks: names(&gathered.acks),
-            answers: gathered.answers.iter().map(answer_row).collect(),
-        };
-        Ok(reply::json(StatusCode::OK, &document))
-    }
+/// Asks, and gathers until all that are meant have acknowledged and answered, or time is over.
+pub async fn ask(call: &Call<'_>) -> Outcome {
+    let ask: NewQuery = call.json()?;
+    let name = event_name(&ask.name)?;
+    let payload = payload(ask.payload, ask.payload_base64)?;
+    let nodes: Result<Vec<_>, _> = ask.nodes.iter().map(|name| Name::new(name)).collect();
+    let nodes = nodes.map_err(|error| bad(error.to_string(), ""))?;
+    let tags: Vec<(Arc<str>, Arc<str>)> = (ask.tags.iter())
+        .map(|(key, value)| (Arc::from(key.as_str()), Arc::from(value.as_str())))
+        .collect();
+    let filter = Filter::new(nodes.clone(), &tags).map_err(|error| bad(error.to_string(), ""))?;
+    let options = QueryOptions {
+        nodes,
+        tags,
+        acks: true,
+        timeout: timeout(ask.timeout_seconds)?,
+        relay: ask.relay,
+    };
+    let request = QueryRequest::new(name, payload, options).map_err(|error| refused(&error))?;
+    let meant = living(&call.gossip.members(), |member| filter.matches(member));
+    let gathered = gather(call, request, &meant, true).await?;
+    let document = QueryResult {
+        asked: meant.len(),
+        acks: names(&gathered.acks),
+        answers: gathered.answers.iter().map(answer_row).collect(),
+    };
+    Ok(reply::json(StatusCode::OK, &document))
+}
 
-    /// Asks all members for a sign of life, and says who gave none.
-    pub async fn reachability(&self) -> Outcome {
-        let ping: ProbeMembers = self.json()?;
-        let options = QueryOptions {
-            acks: true,
-            timeout: timeout(ping.timeout_seconds)?,
-            ..QueryOptions::default()
-        };
-        let name = EventName::new(PING).expect("it is a name");
-        let request = QueryRequest::new(name, bytes::Bytes::new(), options)
-            .map_err(|error| refused(&error))?;
-        let members = self.gossip.members();
-        let meant = living(&members, |_| true);
-        let gathered = self.gather(request, &meant, false).await?;
-        let heard: BTreeSet<NodeId> = gathered.acks.iter().map(|reply| reply.node).collect();
-        let silent = members
-            .iter()
-            .filter(|member| meant.contains(&member.id) && !heard.contains(&member.id));
-        let document = Reachability {
-            asked: meant.len(),
-            acks: names(&gathered.acks),
-            silent: silent.map(super::row).collect(),
-        };
-        Ok(reply::json(StatusCode::OK, &document))
-    }
+/// Asks all members for a sign of life, and says who gave none.
+pub async fn reachability(call: &Call<'_>) -> Outcome {
+    let ping: ProbeMembers = call.json()?;
+    let options = QueryOptions {
+        acks: true,
+        timeout: timeout(ping.timeout_seconds)?,
+        ..QueryOptions::default()
+    };
+    let name = EventName::new(PING).expect("it is a name");
+    let request =
+        QueryRequest::new(name, bytes::Bytes::new(), options).map_err(|error| refused(&error))?;
+    let members = call.gossip.members();
+    let meant = living(&members, |_| true);
+    let gathered = gather(call, request, &meant, false).await?;
+    let heard: BTreeSet<NodeId> = gathered.acks.iter().map(|reply| reply.node).collect();
+    let silent = members
+        .iter()
+        .filter(|member| meant.contains(&member.id) && !heard.contains(&member.id));
+    let document = Reachability {
+        asked: meant.len(),
+        acks: names(&gathered.acks),
+        silent: silent.map(super::row).collect(),
+    };
+    Ok(reply::json(StatusCode::OK, &document))
+}
 
-    async fn gather(
-        &self,
-        request: QueryRequest,
-        meant: &BTreeSet<NodeId>,
-        answers: bool,
-    ) -> Result<Gathered, Box<Reply>> {
-        let asked = self.gossip.ask(request).await;
-        let mut replies = asked.map_err(|error| ended(&error))?;
-        let mut gathered = Gathered::default();
-        let mut waited: BTreeSet<(NodeId, bool)> =
-            meant.iter().map(|node| (*node, false)).collect();
-        if answers {
-            waited.extend(meant.iter().map(|node| (*node, true)));
-        }
-        while !waited.is_empty() {
-            match replies.recv().await {
-                Some(gossip::Returned::Reply(reply)) => {
-                    let is_answer = reply.answer.is_some();
-                    waited.remove(&(reply.node, is_answer));
-                    match is_answer {
-                        true => gathered.answers.push(reply),
-                        false => gathered.acks.push(reply),
-                    }
+async fn gather(
+    call: &Call<'_>,
+    request: QueryRequest,
+    meant: &BTreeSet<NodeId>,
+    answers: bool,
+) -> Result<Gathered, Box<Reply>> {
+    let asked = call.gossip.ask(request).await;
+    let mut replies = asked.map_err(|error| ended(&error))?;
+    let mut gathered = Gathered::default();
+    let mut waited: BTreeSet<(NodeId, bool)> = meant.iter().map(|node| (*node, false)).collect();
+    if answers {
+        waited.extend(meant.iter().map(|node| (*node, true)));
+    }
+    while !waited.is_empty() {
+        match replies.recv().await {
+            Some(gossip::Returned::Reply(reply)) => {
+                let is_answer = reply.answer.is_some();
+                waited.remove(&(reply.node, is_answer));
+                match is_answer {
+                    true => gathered.answers.push(reply),
+                    false => gathered.acks.push(reply),
                 }
-                Some(gossip::Returned::End(end)) => {
-                    gathered.end = Some(end);
-                    break;
-                }
-                None => break,
             }
+            Some(gossip::Returned::End(end)) => {
+                gathered.end = Some(end);
+                break;
+            }
+            None => break,
         }
-        match gathered.end {
-            Some(QueryEnd::TooMany) => Err(Box::new(reply::problem(
-                StatusCode::TOO_MANY_REQUESTS,
-                "too many queries are in progress on this node",
-                "",
-                "retry in a moment",
-            ))),
-            Some(QueryEnd::Leaving) => Err(ended(&gossip::Ended)),
-            Some(QueryEnd::Deadline) | None => Ok(gathered),
-        }
+    }
+    match gathered.end {
+        Some(QueryEnd::TooMany) => Err(Box::new(reply::problem(
+            StatusCode::TOO_MANY_REQUESTS,
+            "too many queries are in progress on this node",
+            "",
+            "retry in a moment",
+        ))),
+        Some(QueryEnd::Leaving) => Err(ended(&gossip::Ended)),
+        Some(QueryEnd::Deadline) | None => Ok(gathered),
     }
 }
 

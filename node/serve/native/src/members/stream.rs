@@ -21,44 +21,42 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{Call, Outcome, bad, describe_payload};
 use crate::limits;
 
-impl Call<'_> {
-    /// Follows what happens, and the log if that is wanted.
-    pub fn stream(&self) -> Outcome {
-        let filter = query(self.query, "log").unwrap_or_else(|| "off".to_owned());
-        let filter = log_filter(self.api, self.caller, &filter)?;
-        let seats = std::sync::Arc::clone(&self.api.event_clients);
-        let Ok(seat) = seats.try_acquire_owned() else {
-            return Err(Box::new(reply::problem(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!(
-                    "this node is at its limit of {} streaming clients",
-                    limits::EVENT_CLIENTS
-                ),
-                "",
-                "connect to another node: every node receives all events",
-            )));
-        };
-        let wanted = query(self.query, "type").unwrap_or_default();
-        let wanted: Vec<String> = wanted.split(',').map(str::to_owned).collect();
-        let mut source = Source {
-            happenings: self.gossip.happenings(),
-            wanted,
-            log: tail::follow(&filter),
-        };
-        let (pieces, body) = mpsc::channel(limits::EVENTS_PIECES);
-        let follower = self.api.followers.begin(Kind::Members);
-        tokio::spawn(async move {
-            let ended = pump(&mut source, pieces, &follower).await;
-            follower.end(ended);
-            drop(seat);
-        });
-        let mut reply = Reply::new(ReplyBody::Stream(body));
-        let headers = reply.headers_mut();
-        let kind = HeaderValue::from_static("text/event-stream");
-        headers.insert(CONTENT_TYPE, kind);
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        Ok(reply)
-    }
+/// Follows what happens, and the log if that is wanted.
+pub fn stream(call: &Call<'_>) -> Outcome {
+    let filter = query(call.query, "log").unwrap_or_else(|| "off".to_owned());
+    let filter = log_filter(call.api, call.caller, &filter)?;
+    let seats = std::sync::Arc::clone(&call.api.event_clients);
+    let Ok(seat) = seats.try_acquire_owned() else {
+        return Err(Box::new(reply::problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!(
+                "this node is at its limit of {} streaming clients",
+                limits::EVENT_CLIENTS
+            ),
+            "",
+            "connect to another node: every node receives all events",
+        )));
+    };
+    let wanted = query(call.query, "type").unwrap_or_default();
+    let wanted: Vec<String> = wanted.split(',').map(str::to_owned).collect();
+    let mut source = Source {
+        happenings: call.gossip.happenings(),
+        wanted,
+        log: tail::follow(&filter),
+    };
+    let (pieces, body) = mpsc::channel(limits::EVENTS_PIECES);
+    let follower = call.api.followers.begin(Kind::Members);
+    tokio::spawn(async move {
+        let ended = pump(&mut source, pieces, &follower).await;
+        follower.end(ended);
+        drop(seat);
+    });
+    let mut reply = Reply::new(ReplyBody::Stream(body));
+    let headers = reply.headers_mut();
+    let kind = HeaderValue::from_static("text/event-stream");
+    headers.insert(CONTENT_TYPE, kind);
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(reply)
 }
 
 /// Parses a log filter, if the caller may read the node's log.

@@ -34,72 +34,70 @@ const STATES: [&str; 9] = [
     "shutting_down",
 ];
 
-impl Call<'_> {
-    pub(super) async fn agents(&self) -> Outcome {
-        let paging = Paging::of(self.query)?;
-        let wanted = one_of("status", self.parameter("status"), &STATES)?;
-        let sort = one_of("sort", self.parameter("sort"), &["id", "name"])?;
-        let site = self.parameter("site");
-        let wants = |name| self.parameter(name).is_some_and(|text| text != "false");
-        let (with_gone, with_volumes) = (wants("gone"), wants("volumes"));
-        let view = self.view().await?;
-        let (sight, members) = (self.sight(), self.api.board.members());
-        self.written(view, move |view| {
-            let state = &*view.state;
-            let matching = state.offers.agents().filter(|(id, row)| {
-                let own = row.info.site();
-                let has = |word| word == status(row) || word == readiness(state, *id, row);
-                (site.is_none() || site.as_deref() == own.as_deref())
-                    && wanted.is_none_or(has)
-                    && paging.matches(&[row.info.name.as_str(), own.as_deref().unwrap_or("")])
-            });
-            let mut matching: Vec<_> = matching.collect();
-            if sort == Some("name") {
-                matching.sort_by_key(|(_, row)| row.info.name.as_str());
-            }
-            let (page, total) = paging.page(matching);
-            let fleet = Fleet::new(state, &sight, &members);
-            let agents = page.into_iter().map(|(id, row)| fleet.summary(id, row));
-            AgentList {
-                agents: agents.collect(),
-                total,
-                gone: with_gone.then(|| gone(state)),
-                volumes: with_volumes.then(|| volumes::all(state, &sight)),
-            }
-        })
-        .await
-    }
+pub(super) async fn agents(call: &Call<'_>) -> Outcome {
+    let paging = Paging::of(call.query)?;
+    let wanted = one_of("status", call.parameter("status"), &STATES)?;
+    let sort = one_of("sort", call.parameter("sort"), &["id", "name"])?;
+    let site = call.parameter("site");
+    let wants = |name| call.parameter(name).is_some_and(|text| text != "false");
+    let (with_gone, with_volumes) = (wants("gone"), wants("volumes"));
+    let view = call.view().await?;
+    let (sight, members) = (call.sight(), call.api.board.members());
+    call.written(view, move |view| {
+        let state = &*view.state;
+        let matching = state.offers.agents().filter(|(id, row)| {
+            let own = row.info.site();
+            let has = |word| word == status(row) || word == readiness(state, *id, row);
+            (site.is_none() || site.as_deref() == own.as_deref())
+                && wanted.is_none_or(has)
+                && paging.matches(&[row.info.name.as_str(), own.as_deref().unwrap_or("")])
+        });
+        let mut matching: Vec<_> = matching.collect();
+        if sort == Some("name") {
+            matching.sort_by_key(|(_, row)| row.info.name.as_str());
+        }
+        let (page, total) = paging.page(matching);
+        let fleet = Fleet::new(state, &sight, &members);
+        let agents = page.into_iter().map(|(id, row)| fleet.summary(id, row));
+        AgentList {
+            agents: agents.collect(),
+            total,
+            gone: with_gone.then(|| gone(state)),
+            volumes: with_volumes.then(|| volumes::all(state, &sight)),
+        }
+    })
+    .await
+}
 
-    pub(super) async fn agent(&self, name: &str) -> Outcome {
-        let view = self.view().await?;
-        let id = names::agent_named(&view.state, name)?;
-        let board = &self.api.board;
-        let (sight, members, masters) = (self.sight(), board.members(), board.masters());
-        self.written(view, move |view| {
-            let row = view.state.offers.agent(id).expect("it is in this view");
-            let agent = Fleet::new(&view.state, &sight, &members).summary(id, row);
-            let holder = row.presence.master();
-            let master = masters.iter().find(|master| Some(master.node) == holder);
-            let is_draining = agent.drain.is_some();
-            AgentDetail {
-                agent,
-                registered: row.registered.as_seconds(),
-                master_name: master.map(|master| master.name.to_string()),
-                volumes: volumes::of_agent(&view.state, &sight, id, row),
-                progress: is_draining.then(|| drains::status_of(view, &sight, id)),
-            }
-        })
-        .await
-    }
+pub(super) async fn agent(call: &Call<'_>, name: &str) -> Outcome {
+    let view = call.view().await?;
+    let id = names::agent_named(&view.state, name)?;
+    let board = &call.api.board;
+    let (sight, members, masters) = (call.sight(), board.members(), board.masters());
+    call.written(view, move |view| {
+        let row = view.state.offers.agent(id).expect("it is in this view");
+        let agent = Fleet::new(&view.state, &sight, &members).summary(id, row);
+        let holder = row.presence.master();
+        let master = masters.iter().find(|master| Some(master.node) == holder);
+        let is_draining = agent.drain.is_some();
+        AgentDetail {
+            agent,
+            registered: row.registered.as_seconds(),
+            master_name: master.map(|master| master.name.to_string()),
+            volumes: volumes::of_agent(&view.state, &sight, id, row),
+            progress: is_draining.then(|| drains::status_of(view, &sight, id)),
+        }
+    })
+    .await
+}
 
-    pub(super) async fn agent_map(&self) -> Outcome {
-        let view = self.view().await?;
-        let (sight, members) = (self.sight(), self.api.board.members());
-        self.written(view, move |view| {
-            Fleet::new(&view.state, &sight, &members).map()
-        })
-        .await
-    }
+pub(super) async fn agent_map(call: &Call<'_>) -> Outcome {
+    let view = call.view().await?;
+    let (sight, members) = (call.sight(), call.api.board.members());
+    call.written(view, move |view| {
+        Fleet::new(&view.state, &sight, &members).map()
+    })
+    .await
 }
 
 /// Checks that a parameter, if it is given, has one of these values.

@@ -13,51 +13,49 @@ use crate::limits;
 /// The right to take a backup; each holds the encoded ledger as long as its client reads.
 static PLACES: Semaphore = Semaphore::const_new(limits::BACKUPS);
 
-impl Call<'_> {
-    pub(super) async fn backup(&self) -> Outcome {
-        let Ok(place) = PLACES.try_acquire() else {
-            return Err(Box::new(reply::problem(
-                StatusCode::SERVICE_UNAVAILABLE,
-                format!(
-                    "{} backups of this master are already in progress",
-                    limits::BACKUPS
-                ),
-                "",
-                "wait for them to finish, or use another master",
-            )));
-        };
-        let view = self.ask_for_view(Request::Read).await?;
-        let Some(header) = file::header(&view) else {
-            return Err(Box::new(reply::problem(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "the ledger is empty",
-                "",
-                "retry in a moment",
-            )));
-        };
-        let index = view.index.0;
-        let encode = move || (file::encode_verified(&header, &view.state), place);
-        let (encoded, place) = tokio::task::spawn_blocking(encode)
-            .await
-            .map_err(unverified)?;
-        let encoded = encoded.map_err(unverified)?;
-        let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
-        tokio::spawn(async move {
-            let _place = place;
-            for piece in encoded {
-                // A failed send means that the client has disconnected.
-                drop(pieces.send(piece).await);
-            }
-        });
-        let mut reply = Response::new(ReplyBody::Stream(body));
-        let headers = reply.headers_mut();
-        headers.insert(
-            CONTENT_TYPE,
-            HeaderValue::from_static("application/octet-stream"),
-        );
-        headers.insert("shoal-index", HeaderValue::from(index));
-        Ok(reply)
-    }
+pub(super) async fn backup(call: &Call<'_>) -> Outcome {
+    let Ok(place) = PLACES.try_acquire() else {
+        return Err(Box::new(reply::problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!(
+                "{} backups of this master are already in progress",
+                limits::BACKUPS
+            ),
+            "",
+            "wait for them to finish, or use another master",
+        )));
+    };
+    let view = call.ask_for_view(Request::Read).await?;
+    let Some(header) = file::header(&view) else {
+        return Err(Box::new(reply::problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the ledger is empty",
+            "",
+            "retry in a moment",
+        )));
+    };
+    let index = view.index.0;
+    let encode = move || (file::encode_verified(&header, &view.state), place);
+    let (encoded, place) = tokio::task::spawn_blocking(encode)
+        .await
+        .map_err(unverified)?;
+    let encoded = encoded.map_err(unverified)?;
+    let (pieces, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
+    tokio::spawn(async move {
+        let _place = place;
+        for piece in encoded {
+            // A failed send means that the client has disconnected.
+            drop(pieces.send(piece).await);
+        }
+    });
+    let mut reply = Response::new(ReplyBody::Stream(body));
+    let headers = reply.headers_mut();
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("application/octet-stream"),
+    );
+    headers.insert("shoal-index", HeaderValue::from(index));
+    Ok(reply)
 }
 
 fn unverified(error: impl std::fmt::Display) -> Box<Reply> {

@@ -18,62 +18,60 @@ use shoal_v1::deployments::{Deployment, DeploymentList, StepProgress};
 use super::paging::Paging;
 use super::{Call, Outcome, allowed, done, listing};
 
-impl Call<'_> {
-    pub(super) async fn deployments(&self) -> Outcome {
-        let paging = Paging::of(self.query)?;
-        let (view, sight) = (self.view().await?, self.sight());
-        let with_ended = self.parameter("ended").as_deref() == Some("true");
-        self.written(view, move |view| {
-            let services = &view.state.services;
-            let seen = Seen::new(&view.state, &sight);
-            let all = services.deployments.all();
-            let all = all.filter(|(_, row)| (with_ended || row.runs()) && seen.deployment_row(row));
-            let (page, total) = paging.page(all.filter(|(id, row)| {
-                let id = id.to_string();
-                paging.matches(&Vec::from_iter(service_ids(row).chain([id.as_str()])))
-            }));
-            let assessor = Assessor::new(view);
-            let rows = page
-                .into_iter()
-                .map(|(id, row)| describe(services, &assessor, id, row));
-            DeploymentList {
-                deployments: rows.collect(),
-                total,
-            }
-        })
-        .await
-    }
-
-    pub(super) async fn deployment(&self, id: &str) -> Outcome {
-        let view = self.view().await?;
-        let (services, sight) = (&view.state.services, self.sight());
-        let seen = Seen::new(&view.state, &sight);
-        let id = DeploymentId::parse(id).ok_or_else(|| unknown(id))?;
-        let row = services
-            .deployment(id)
-            .filter(|row| seen.deployment_row(row));
-        let row = row.ok_or_else(|| unknown(&id.to_string()))?;
-        Ok(listing(
-            &view,
-            &describe(services, &Assessor::new(&view), id, row),
-        ))
-    }
-
-    pub(super) async fn steer(&self, id: &str, how: Steer) -> Outcome {
-        let view = self.view().await?;
+pub(super) async fn deployments(call: &Call<'_>) -> Outcome {
+    let paging = Paging::of(call.query)?;
+    let (view, sight) = (call.view().await?, call.sight());
+    let with_ended = call.parameter("ended").as_deref() == Some("true");
+    call.written(view, move |view| {
         let services = &view.state.services;
-        let deployment = DeploymentId::parse(id).ok_or_else(|| unknown(id))?;
-        services.deployment(deployment).ok_or_else(|| unknown(id))?;
-        let policy = &self.api.policy;
-        allowed(authorization::deployment(
-            policy,
-            self.caller,
-            services,
-            deployment,
-        ))?;
-        let command = ServicesCommand::Steer { deployment, how };
-        done(&self.master.ask(Request::ChangeServices(command)).await)
-    }
+        let seen = Seen::new(&view.state, &sight);
+        let all = services.deployments.all();
+        let all = all.filter(|(_, row)| (with_ended || row.runs()) && seen.deployment_row(row));
+        let (page, total) = paging.page(all.filter(|(id, row)| {
+            let id = id.to_string();
+            paging.matches(&Vec::from_iter(service_ids(row).chain([id.as_str()])))
+        }));
+        let assessor = Assessor::new(view);
+        let rows = page
+            .into_iter()
+            .map(|(id, row)| describe(services, &assessor, id, row));
+        DeploymentList {
+            deployments: rows.collect(),
+            total,
+        }
+    })
+    .await
+}
+
+pub(super) async fn deployment(call: &Call<'_>, id: &str) -> Outcome {
+    let view = call.view().await?;
+    let (services, sight) = (&view.state.services, call.sight());
+    let seen = Seen::new(&view.state, &sight);
+    let id = DeploymentId::parse(id).ok_or_else(|| unknown(id))?;
+    let row = services
+        .deployment(id)
+        .filter(|row| seen.deployment_row(row));
+    let row = row.ok_or_else(|| unknown(&id.to_string()))?;
+    Ok(listing(
+        &view,
+        &describe(services, &Assessor::new(&view), id, row),
+    ))
+}
+
+pub(super) async fn steer(call: &Call<'_>, id: &str, how: Steer) -> Outcome {
+    let view = call.view().await?;
+    let services = &view.state.services;
+    let deployment = DeploymentId::parse(id).ok_or_else(|| unknown(id))?;
+    services.deployment(deployment).ok_or_else(|| unknown(id))?;
+    let policy = &call.api.policy;
+    allowed(authorization::deployment(
+        policy,
+        call.caller,
+        services,
+        deployment,
+    ))?;
+    let command = ServicesCommand::Steer { deployment, how };
+    done(&call.master.ask(Request::ChangeServices(command)).await)
 }
 
 /// The service of each action. A service can have several.

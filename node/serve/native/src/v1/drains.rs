@@ -25,108 +25,105 @@ use shoal_v1::drain::{
 use super::{Call, Outcome, allowed, done, names, rebalance};
 use crate::limits::{DRAIN_DEADLINE, DRAIN_MARGIN, NAMED_BLOCKERS};
 
-impl Call<'_> {
-    pub(super) async fn migrate(&self, name: &str) -> Outcome {
-        let request: DrainRequest = self.json()?;
-        let view = self.view().await?;
-        let agent = names::agent_named(&view.state, name)?;
-        let (grace, mark_gone) = (None, request.mark_gone);
-        let order = AgentOrder::Drain {
-            agent,
-            grace,
-            mark_gone,
-        };
-        allowed(authorization::order(&self.api.policy, self.caller, &order))?;
-        let options = DrainOptions {
-            deadline: deadline(&request, longest_grace(&view.state, agent))?,
-            safe: request.safe,
-            move_volumes: self.parameter("move_volumes").as_deref() == Some("true"),
-            mark_gone,
-        };
-        let command = DrainCommand::Start(agent, options);
-        check_level(&view.state, &command)?;
-        if request.safe {
-            self.check_safe(&view, agent, options)?;
-        }
-        check_unscheduled(&view.state, agent)?;
-        let exit = Exit::Drain {
-            migrates: true,
-            moves_volumes: options.move_volumes,
-            is_permanent: mark_gone,
-        };
-        let findings = self.check(&view, Change::of_agent(agent, exit)).await?;
-        done(&self.master.ask(Request::Drain(command)).await)?;
-        // This master has applied the command, so its own state is recent enough.
-        let (after, sight) = (self.stale().await?, self.sight());
-        let name = agent_name(&view.state, agent);
-        self.written(after, move |view| {
-            let result = DrainStatus {
-                name,
-                ..status_of(view, &sight, agent)
-            };
-            Reviewed { result, findings }
-        })
-        .await
+pub(super) async fn migrate(call: &Call<'_>, name: &str) -> Outcome {
+    let request: DrainRequest = call.json()?;
+    let view = call.view().await?;
+    let agent = names::agent_named(&view.state, name)?;
+    let (grace, mark_gone) = (None, request.mark_gone);
+    let order = AgentOrder::Drain {
+        agent,
+        grace,
+        mark_gone,
+    };
+    allowed(authorization::order(&call.api.policy, call.caller, &order))?;
+    let options = DrainOptions {
+        deadline: deadline(&request, longest_grace(&view.state, agent))?,
+        safe: request.safe,
+        move_volumes: call.parameter("move_volumes").as_deref() == Some("true"),
+        mark_gone,
+    };
+    let command = DrainCommand::Start(agent, options);
+    check_level(&view.state, &command)?;
+    if request.safe {
+        check_safe(call, &view, agent, options)?;
     }
+    check_unscheduled(&view.state, agent)?;
+    let exit = Exit::Drain {
+        migrates: true,
+        moves_volumes: options.move_volumes,
+        is_permanent: mark_gone,
+    };
+    let findings = call.check(&view, Change::of_agent(agent, exit)).await?;
+    done(&call.master.ask(Request::Drain(command)).await)?;
+    // This master has applied the command, so its own state is recent enough.
+    let (after, sight) = (call.stale().await?, call.sight());
+    let name = agent_name(&view.state, agent);
+    call.written(after, move |view| {
+        let result = DrainStatus {
+            name,
+            ..status_of(view, &sight, agent)
+        };
+        Reviewed { result, findings }
+    })
+    .await
+}
 
-    pub(super) async fn migrations(&self) -> Outcome {
-        let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| {
-            let state = &*view.state;
-            let (seen, all) = (Seen::new(state, &sight), progress(state, view.time, None));
-            let orders = state.offers.all_orders();
-            let draining =
-                orders.filter(|(id, row)| row.drain.is_some() || state.drains.get(*id).is_some());
-            Migrations {
-                drains: draining
-                    .map(|(id, _)| status(view, &seen, id, &all))
-                    .collect(),
-                moves: rebalance::describe(state, &seen, state.services.instances.moves()),
-            }
-        })
-        .await
-    }
+pub(super) async fn migrations(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (call.view().await?, call.sight());
+    call.written(view, move |view| {
+        let state = &*view.state;
+        let (seen, all) = (Seen::new(state, &sight), progress(state, view.time, None));
+        let orders = state.offers.all_orders();
+        let draining =
+            orders.filter(|(id, row)| row.drain.is_some() || state.drains.get(*id).is_some());
+        Migrations {
+            drains: draining
+                .map(|(id, _)| status(view, &seen, id, &all))
+                .collect(),
+            moves: rebalance::describe(state, &seen, state.services.instances.moves()),
+        }
+    })
+    .await
+}
 
-    /// Refuses a safe drain if an instance cannot migrate.
-    fn check_safe(
-        &self,
-        view: &View,
-        agent: AgentId,
-        options: DrainOptions,
-    ) -> Result<(), Box<Reply>> {
-        let (state, sight) = (&*view.state, self.sight());
-        let mut blocked = progress(state, view.time, Some(agent));
-        blocked.retain(|one| one.agent == agent && one.step.is_blocked());
-        blocked.retain(|one| !options.move_volumes || one.step != Step::Volumes);
-        let volumes = volumes_on(state, agent).filter(|it| {
-            options.move_volumes && matches!(volume_step(state, agent, it), VolumeStep::Blocked(_))
-        });
-        let volumes: Vec<Subject> = volumes.collect();
-        let count = blocked.len() + volumes.len();
-        if count == 0 {
-            return Ok(());
-        }
-        let seen = Seen::new(state, &sight);
-        let named = blocked
-            .iter()
-            .filter_map(|one| instance_status(state, &seen, one));
-        let volumes = volumes
-            .iter()
-            .filter_map(|it| volume_status(state, &seen, agent, it));
-        let named = named.chain(volumes).take(NAMED_BLOCKERS);
-        let named =
-            named.map(|one| format!("{} of {} ({})", one.instance, one.service, one.message));
-        let mut named: Vec<String> = named.collect();
-        if named.len() < count {
-            named.push(format!("{} more", count - named.len()));
-        }
-        let name = agent_name(state, agent);
-        Err(conflict(
-            format!("cannot drain agent {name} safely, because instances cannot migrate"),
-            &named.join("; "),
-            "nothing changed; add capacity, or drain without --safe (`\"safe\": false`) to stop these instances",
-        ))
+/// Refuses a safe drain if an instance cannot migrate.
+fn check_safe(
+    call: &Call<'_>,
+    view: &View,
+    agent: AgentId,
+    options: DrainOptions,
+) -> Result<(), Box<Reply>> {
+    let (state, sight) = (&*view.state, call.sight());
+    let mut blocked = progress(state, view.time, Some(agent));
+    blocked.retain(|one| one.agent == agent && one.step.is_blocked());
+    blocked.retain(|one| !options.move_volumes || one.step != Step::Volumes);
+    let volumes = volumes_on(state, agent).filter(|it| {
+        options.move_volumes && matches!(volume_step(state, agent, it), VolumeStep::Blocked(_))
+    });
+    let volumes: Vec<Subject> = volumes.collect();
+    let count = blocked.len() + volumes.len();
+    if count == 0 {
+        return Ok(());
     }
+    let seen = Seen::new(state, &sight);
+    let named = blocked
+        .iter()
+        .filter_map(|one| instance_status(state, &seen, one));
+    let volumes = volumes
+        .iter()
+        .filter_map(|it| volume_status(state, &seen, agent, it));
+    let named = named.chain(volumes).take(NAMED_BLOCKERS);
+    let named = named.map(|one| format!("{} of {} ({})", one.instance, one.service, one.message));
+    let mut named: Vec<String> = named.collect();
+    if named.len() < count {
+        named.push(format!("{} more", count - named.len()));
+    }
+    let name = agent_name(state, agent);
+    Err(conflict(
+        format!("cannot drain agent {name} safely, because instances cannot migrate"),
+        &named.join("; "),
+        "nothing changed; add capacity, or drain without --safe (`\"safe\": false`) to stop these instances",
+    ))
 }
 
 /// Refuses to drain an agent whose machine is scheduled for maintenance, as the ledger would.

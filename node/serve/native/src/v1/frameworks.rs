@@ -16,69 +16,67 @@ use super::names::{agent_named, framework_named};
 use super::paging::Paging;
 use super::{Call, Outcome, allowed, done};
 
-impl Call<'_> {
-    pub(super) async fn frameworks(&self) -> Outcome {
-        let paging = Paging::of(self.query)?;
-        let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| {
-            let matching = view.state.offers.frameworks().filter(|(id, row)| {
-                sight.framework(&row.info) && paging.matches(&[&row.info.name, id.as_str()])
-            });
-            let (page, total) = paging.page(matching);
-            let rows = page.into_iter();
-            let rows = rows.map(|(id, row)| framework(&view.state, id, row));
-            FrameworkList {
-                frameworks: rows.collect(),
-                total,
-            }
-        })
-        .await
-    }
-
-    pub(super) async fn offers(&self) -> Outcome {
-        let paging = Paging::of(self.query)?;
-        let (view, sight) = (self.view().await?, self.sight());
-        let (agent, framework) = (self.parameter("agent"), self.parameter("framework"));
-        let agent = agent.map(|name| agent_named(&view.state, &name));
-        let framework = framework.map(|name| framework_named(&view.state, &sight, &name));
-        let (agent, framework) = (agent.transpose()?, framework.transpose()?);
-        self.written(view, move |view| {
-            let seen = Seen::new(&view.state, &sight);
-            let matching = view.state.offers.offers().filter(|row| {
-                let (offer, (holder, place)) = (&row.offer, names_of(&view.state, row));
-                agent.is_none_or(|only| only == offer.agent)
-                    && (framework.as_ref()).is_none_or(|only| *only == offer.framework)
-                    && seen.framework(&offer.framework)
-                    && paging.matches(&[holder, place.unwrap_or_default()])
-            });
-            let (page, total) = paging.page(matching);
-            let offers = page.into_iter().map(|row| offer(view, row)).collect();
-            OfferList { offers, total }
-        })
-        .await
-    }
-
-    pub(super) async fn teardown(&self, framework: &str) -> Outcome {
-        let view = self.view().await?;
-        // A caller that may remove a framework need not be allowed to view it.
-        let framework = framework_named(&view.state, &Sight::default(), framework)?;
-        let policy = &self.api.policy;
-        allowed(authorization::teardown(
-            policy,
-            self.caller,
-            &view.state,
-            &framework,
-        ))?;
-        let tasks = view.state.offers.tasks_of_framework(&framework);
-        let removed = RemovedFramework {
-            framework: framework.as_str().to_owned(),
-            tasks: tasks.filter(|task| task.row.holds()).count(),
-        };
-        let request = Request::RemoveFramework(framework.clone());
-        match self.master.ask(request).await {
-            Answer::Done => Ok(reply::json(StatusCode::OK, &removed)),
-            answer => done(&answer),
+pub(super) async fn frameworks(call: &Call<'_>) -> Outcome {
+    let paging = Paging::of(call.query)?;
+    let (view, sight) = (call.view().await?, call.sight());
+    call.written(view, move |view| {
+        let matching = view.state.offers.frameworks().filter(|(id, row)| {
+            sight.framework(&row.info) && paging.matches(&[&row.info.name, id.as_str()])
+        });
+        let (page, total) = paging.page(matching);
+        let rows = page.into_iter();
+        let rows = rows.map(|(id, row)| framework(&view.state, id, row));
+        FrameworkList {
+            frameworks: rows.collect(),
+            total,
         }
+    })
+    .await
+}
+
+pub(super) async fn offers(call: &Call<'_>) -> Outcome {
+    let paging = Paging::of(call.query)?;
+    let (view, sight) = (call.view().await?, call.sight());
+    let (agent, framework) = (call.parameter("agent"), call.parameter("framework"));
+    let agent = agent.map(|name| agent_named(&view.state, &name));
+    let framework = framework.map(|name| framework_named(&view.state, &sight, &name));
+    let (agent, framework) = (agent.transpose()?, framework.transpose()?);
+    call.written(view, move |view| {
+        let seen = Seen::new(&view.state, &sight);
+        let matching = view.state.offers.offers().filter(|row| {
+            let (offer, (holder, place)) = (&row.offer, names_of(&view.state, row));
+            agent.is_none_or(|only| only == offer.agent)
+                && (framework.as_ref()).is_none_or(|only| *only == offer.framework)
+                && seen.framework(&offer.framework)
+                && paging.matches(&[holder, place.unwrap_or_default()])
+        });
+        let (page, total) = paging.page(matching);
+        let offers = page.into_iter().map(|row| offer(view, row)).collect();
+        OfferList { offers, total }
+    })
+    .await
+}
+
+pub(super) async fn teardown(call: &Call<'_>, framework: &str) -> Outcome {
+    let view = call.view().await?;
+    // A caller that may remove a framework need not be allowed to view it.
+    let framework = framework_named(&view.state, &Sight::default(), framework)?;
+    let policy = &call.api.policy;
+    allowed(authorization::teardown(
+        policy,
+        call.caller,
+        &view.state,
+        &framework,
+    ))?;
+    let tasks = view.state.offers.tasks_of_framework(&framework);
+    let removed = RemovedFramework {
+        framework: framework.as_str().to_owned(),
+        tasks: tasks.filter(|task| task.row.holds()).count(),
+    };
+    let request = Request::RemoveFramework(framework.clone());
+    match call.master.ask(request).await {
+        Answer::Done => Ok(reply::json(StatusCode::OK, &removed)),
+        answer => done(&answer),
     }
 }
 

@@ -32,6 +32,7 @@ use shoal_v1::tasks::{LogOffset, LogTimes, SandboxListing};
 use tokio::sync::mpsc;
 
 use super::task_ports::ports_of;
+use super::tasks;
 use super::tasks::{Meant, Which};
 use super::{Call, Outcome, names};
 use crate::limits;
@@ -113,99 +114,91 @@ pub(super) async fn parsed<T: DeserializeOwned>(
     serde_json::from_slice(&bytes).map_err(|_| broken())
 }
 
-impl Call<'_> {
-    /// The task that is meant, as it is or was launched last; its executor, if only that has a process and a sandbox.
-    pub(super) async fn launched(
-        &self,
-        task: &str,
-        which: Which,
-        list: List,
-    ) -> Result<(View, Assignment), Box<Reply>> {
-        let meant = self.resolve(task, which).await?;
-        self.may_touch(list, &meant).await?;
-        let view = self.view().await?;
-        let all = Sight::default();
-        let found = match &meant {
-            Meant::Task(framework, task) => {
-                let seen = Seen::new(&view.state, &all);
-                seen.assignment(framework, task.as_str()).cloned()
-            }
-            Meant::NoTask(_) => None,
-        };
-        let Some(found) = found else {
-            return Err(Box::new(reply::problem(
-                StatusCode::NOT_FOUND,
-                format!("task {task} does not exist, or has no sandbox"),
-                "",
-                "`shoal tasks --all` lists tasks; a task that is waiting for resources has no \
-                 sandbox yet",
-            )));
-        };
-        let process = found.process();
-        // One that has ended is not there any more; its sandbox may be.
-        let executor = view.state.offers.task(&process);
-        let Some(executor) = executor.filter(|_| process != found.key) else {
-            return Ok((view, found));
-        };
-        let executor = Assignment::clone(&executor.assignment);
-        self.may(list, Object::Named(user_of(&executor)))?;
-        Ok((view, executor))
-    }
+/// The task that is meant, as it is or was launched last; its executor, if only that has a process and a sandbox.
+pub(super) async fn launched(
+    call: &Call<'_>,
+    task: &str,
+    which: Which,
+    list: List,
+) -> Result<(View, Assignment), Box<Reply>> {
+    let meant = tasks::resolve(call, task, which).await?;
+    tasks::may_touch(call, list, &meant).await?;
+    let view = call.view().await?;
+    let all = Sight::default();
+    let found = match &meant {
+        Meant::Task(framework, task) => {
+            let seen = Seen::new(&view.state, &all);
+            seen.assignment(framework, task.as_str()).cloned()
+        }
+        Meant::NoTask(_) => None,
+    };
+    let Some(found) = found else {
+        return Err(Box::new(reply::problem(
+            StatusCode::NOT_FOUND,
+            format!("task {task} does not exist, or has no sandbox"),
+            "",
+            "`shoal tasks --all` lists tasks; a task that is waiting for resources has no \
+             sandbox yet",
+        )));
+    };
+    let process = found.process();
+    // One that has ended is not there any more; its sandbox may be.
+    let executor = view.state.offers.task(&process);
+    let Some(executor) = executor.filter(|_| process != found.key) else {
+        return Ok((view, found));
+    };
+    let executor = Assignment::clone(&executor.assignment);
+    call.may(list, Object::Named(user_of(&executor)))?;
+    Ok((view, executor))
+}
 
-    async fn ask_agent(
-        &self,
-        agent: AgentId,
-        request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, Box<Reply>> {
-        let asked = self.api.tunnels.ask(self.master, agent, request).await;
-        asked.map_err(|error| away(&error))
-    }
+async fn ask_agent(
+    call: &Call<'_>,
+    agent: AgentId,
+    request: Request<Full<Bytes>>,
+) -> Result<Response<Incoming>, Box<Reply>> {
+    let asked = call.api.tunnels.ask(call.master, agent, request).await;
+    asked.map_err(|error| away(&error))
+}
 
-    /// What a folder of a sandbox has.
-    pub(super) async fn task_files(&self, task: &str) -> Outcome {
-        let (_, task) = self
-            .launched(task, Which::Any, List::AccessSandboxes)
-            .await?;
-        let path = self.parameter("path").unwrap_or_default();
-        let request = question("/files", &[("path", &path_in(&task, &path))]);
-        let answer: SandboxListing = parsed(self.ask_agent(task.agent, request).await?).await?;
-        Ok(reply::json(StatusCode::OK, &answer))
-    }
+/// What a folder of a sandbox has.
+pub(super) async fn task_files(call: &Call<'_>, task: &str) -> Outcome {
+    let (_, task) = launched(call, task, Which::Any, List::AccessSandboxes).await?;
+    let path = call.parameter("path").unwrap_or_default();
+    let request = question("/files", &[("path", &path_in(&task, &path))]);
+    let answer: SandboxListing = parsed(ask_agent(call, task.agent, request).await?).await?;
+    Ok(reply::json(StatusCode::OK, &answer))
+}
 
-    /// One file of a sandbox, all of it.
-    pub(super) async fn task_file(&self, task: &str) -> Outcome {
-        let (_, task) = self
-            .launched(task, Which::Any, List::AccessSandboxes)
-            .await?;
-        let path = self.parameter("path").unwrap_or_default();
-        let request = question("/file", &[("path", &path_in(&task, &path))]);
-        let response = self.ask_agent(task.agent, request).await?;
-        Ok(passed_on(response))
-    }
+/// One file of a sandbox, all of it.
+pub(super) async fn task_file(call: &Call<'_>, task: &str) -> Outcome {
+    let (_, task) = launched(call, task, Which::Any, List::AccessSandboxes).await?;
+    let path = call.parameter("path").unwrap_or_default();
+    let request = question("/file", &[("path", &path_in(&task, &path))]);
+    let response = ask_agent(call, task.agent, request).await?;
+    Ok(passed_on(response))
+}
 
-    /// When the output of a log was written, from `offset` on.
-    pub(super) async fn log_times(&self, task: &str, file: &str, offset: u64) -> Outcome {
-        let (_, task) = self
-            .launched(task, Which::Any, List::AccessSandboxes)
-            .await?;
-        let request = log_question("/log-times", &task, file, ("offset", &offset.to_string()));
-        let times: LogTimes = parsed(self.ask_agent(task.agent, request).await?).await?;
-        Ok(reply::json(StatusCode::OK, &times))
-    }
+/// When the output of a log was written, from `offset` on.
+pub(super) async fn log_times(call: &Call<'_>, task: &str, file: &str, offset: u64) -> Outcome {
+    let (_, task) = launched(call, task, Which::Any, List::AccessSandboxes).await?;
+    let request = log_question("/log-times", &task, file, ("offset", &offset.to_string()));
+    let times: LogTimes = parsed(ask_agent(call, task.agent, request).await?).await?;
+    Ok(reply::json(StatusCode::OK, &times))
+}
 
-    /// Where in what a task wrote begins what it wrote so many seconds ago.
-    pub(super) async fn offset_of(
-        &self,
-        task: &Assignment,
-        file: &str,
-        seconds: f64,
-    ) -> Result<u64, Box<Reply>> {
-        let then = clock::calendar().as_nanos() as f64 - seconds * 1e9;
-        let then = Timestamp::from_nanos(then.max(0.0) as i64);
-        let request = log_question("/since", task, file, ("then", &then.as_nanos().to_string()));
-        let response = self.ask_agent(task.agent, request).await?;
-        Ok(parsed::<LogOffset>(response).await?.offset)
-    }
+/// Where in what a task wrote begins what it wrote so many seconds ago.
+pub(super) async fn offset_of(
+    call: &Call<'_>,
+    task: &Assignment,
+    file: &str,
+    seconds: f64,
+) -> Result<u64, Box<Reply>> {
+    let then = clock::calendar().as_nanos() as f64 - seconds * 1e9;
+    let then = Timestamp::from_nanos(then.max(0.0) as i64);
+    let request = log_question("/since", task, file, ("then", &then.as_nanos().to_string()));
+    let response = ask_agent(call, task.agent, request).await?;
+    Ok(parsed::<LogOffset>(response).await?.offset)
 }
 
 /// An agent's answer as the caller's: its status, what it is, and the body as it comes.
@@ -315,7 +308,7 @@ pub async fn run(
         Ok(bytes) => bytes,
         Err(error) => return reply::problem(error.status(), error.to_string(), "", ""),
     };
-    let call = Call {
+    let call = &Call {
         api,
         caller,
         master,
@@ -324,7 +317,7 @@ pub async fn run(
         headers: &parts.headers,
         body: &bytes,
     };
-    let begun = match call.begin(session, target, bytes.clone()).await {
+    let begun = match begin(call, session, target, bytes.clone()).await {
         Ok(begun) => begun,
         Err(refusal) => return *refusal,
     };
@@ -349,110 +342,107 @@ pub async fn run(
     switching_to(protocol)
 }
 
-impl Call<'_> {
-    /// Starts the session on the agent, whose response upgrades to the connection.
-    pub(super) async fn begin(
-        &self,
-        session: Session,
-        target: Target<'_>,
-        wanted: Bytes,
-    ) -> Result<Response<Incoming>, Box<Reply>> {
-        let (agent, mut request) = match target {
-            Target::Task(id) => self.task_session(session, id, wanted).await?,
-            Target::Host(name) => self.host_session(session, name, wanted).await?,
-        };
-        *request.method_mut() = Method::POST;
-        let headers: &mut HeaderMap = request.headers_mut();
-        headers.insert(UPGRADE, http::HeaderValue::from_static(session.protocol()));
-        headers.insert(
-            http::header::CONNECTION,
-            http::HeaderValue::from_static("upgrade"),
-        );
-        let response = self.ask_agent(agent, request).await?;
-        match response.status() {
-            StatusCode::SWITCHING_PROTOCOLS => Ok(response),
-            _ => Err(match document(response).await {
-                Err(refusal) => refusal,
-                Ok(_) => Box::new(super::unexpected()),
-            }),
+/// Starts the session on the agent, whose response upgrades to the connection.
+pub(super) async fn begin(
+    call: &Call<'_>,
+    session: Session,
+    target: Target<'_>,
+    wanted: Bytes,
+) -> Result<Response<Incoming>, Box<Reply>> {
+    let (agent, mut request) = match target {
+        Target::Task(id) => task_session(call, session, id, wanted).await?,
+        Target::Host(name) => host_session(call, session, name, wanted).await?,
+    };
+    *request.method_mut() = Method::POST;
+    let headers: &mut HeaderMap = request.headers_mut();
+    headers.insert(UPGRADE, http::HeaderValue::from_static(session.protocol()));
+    headers.insert(
+        http::header::CONNECTION,
+        http::HeaderValue::from_static("upgrade"),
+    );
+    let response = ask_agent(call, agent, request).await?;
+    match response.status() {
+        StatusCode::SWITCHING_PROTOCOLS => Ok(response),
+        _ => Err(match document(response).await {
+            Err(refusal) => refusal,
+            Ok(_) => Box::new(super::unexpected()),
+        }),
+    }
+}
+
+/// The route has checked the token, and the agent checks its own configuration.
+async fn host_session(
+    call: &Call<'_>,
+    session: Session,
+    name: &str,
+    wanted: Bytes,
+) -> Result<(AgentId, Request<Full<Bytes>>), Box<Reply>> {
+    let agent = names::agent_named(&call.view().await?.state, name)?;
+    let principal = call.caller.principal.as_ref().map_or("", |it| it.as_str());
+    let source = call.caller.from.ip().to_string();
+    let [who, from] = [("principal", principal), ("source", &source)];
+    let request = match session {
+        Session::Exec => question("/host/exec", &[who, from]).map(|_| Full::new(wanted)),
+        Session::PortForward => {
+            let port = call.json::<PortForward>()?.on_host();
+            let port = port.map_err(|why| reply::problem(StatusCode::BAD_REQUEST, why, "", ""))?;
+            question(
+                "/host/port-forward",
+                &[who, from, ("port", &port.to_string())],
+            )
         }
-    }
+    };
+    Ok((agent, request))
+}
 
-    /// The route has checked the token, and the agent checks its own configuration.
-    async fn host_session(
-        &self,
-        session: Session,
-        name: &str,
-        wanted: Bytes,
-    ) -> Result<(AgentId, Request<Full<Bytes>>), Box<Reply>> {
-        let agent = names::agent_named(&self.view().await?.state, name)?;
-        let principal = self.caller.principal.as_ref().map_or("", |it| it.as_str());
-        let source = self.caller.from.ip().to_string();
-        let [who, from] = [("principal", principal), ("source", &source)];
-        let request = match session {
-            Session::Exec => question("/host/exec", &[who, from]).map(|_| Full::new(wanted)),
-            Session::PortForward => {
-                let port = self.json::<PortForward>()?.on_host();
-                let port =
-                    port.map_err(|why| reply::problem(StatusCode::BAD_REQUEST, why, "", ""))?;
-                question(
-                    "/host/port-forward",
-                    &[who, from, ("port", &port.to_string())],
-                )
-            }
-        };
-        Ok((agent, request))
-    }
+async fn task_session(
+    call: &Call<'_>,
+    session: Session,
+    id: &str,
+    wanted: Bytes,
+) -> Result<(AgentId, Request<Full<Bytes>>), Box<Reply>> {
+    let (view, task) = launched(call, id, Which::Running, List::EnterTasks).await?;
+    call.may(List::EnterTasksAs, Object::Named(user_of(&task)))?;
+    tasks::may_manage(call, &task)?;
+    let key = &task.key;
+    let launch = key.launch.0.to_string();
+    let mut query = vec![
+        ("framework", key.framework.as_str()),
+        ("task", key.task.as_str()),
+        ("launch", &launch),
+    ];
+    let request = match session {
+        Session::Exec => {
+            let user = authorize_user(&call.api.policy, call.caller, &task, &wanted);
+            let user = user.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
+            query.extend(user.as_deref().map(|it| ("user", it)));
+            question("/exec", &query).map(|_| Full::new(wanted))
+        }
+        Session::PortForward => {
+            let (network, port) = declared_port(call, &view, &task, id)?;
+            let port = port.to_string();
+            query.push((network, &port));
+            question("/port-forward", &query)
+        }
+    };
+    Ok((task.agent, request))
+}
 
-    async fn task_session(
-        &self,
-        session: Session,
-        id: &str,
-        wanted: Bytes,
-    ) -> Result<(AgentId, Request<Full<Bytes>>), Box<Reply>> {
-        let (view, task) = self.launched(id, Which::Running, List::EnterTasks).await?;
-        self.may(List::EnterTasksAs, Object::Named(user_of(&task)))?;
-        self.may_manage(&task)?;
-        let key = &task.key;
-        let launch = key.launch.0.to_string();
-        let mut query = vec![
-            ("framework", key.framework.as_str()),
-            ("task", key.task.as_str()),
-            ("launch", &launch),
-        ];
-        let request = match session {
-            Session::Exec => {
-                let user = authorize_user(&self.api.policy, self.caller, &task, &wanted);
-                let user = user.map_err(|denied| Box::new(reply::forbidden(&denied)))?;
-                query.extend(user.as_deref().map(|it| ("user", it)));
-                question("/exec", &query).map(|_| Full::new(wanted))
-            }
-            Session::PortForward => {
-                let (network, port) = self.declared_port(&view, &task, id)?;
-                let port = port.to_string();
-                query.push((network, &port));
-                question("/port-forward", &query)
-            }
-        };
-        Ok((task.agent, request))
-    }
-
-    /// The requested port as the agent's query names it. `process` is the task `id`, or the executor that runs it.
-    fn declared_port(
-        &self,
-        view: &View,
-        process: &Assignment,
-        id: &str,
-    ) -> Result<(&'static str, u16), Box<Reply>> {
-        let request: PortForward = self.json()?;
-        let all = Sight::default();
-        let task = Seen::new(&view.state, &all).assignment(&process.key.framework, id);
-        let ports = ports_of(&view.state, task.unwrap_or(process));
-        let port = request.select(&format!("task {id}"), &ports);
-        let port = port.map_err(|why| reply::problem(StatusCode::NOT_FOUND, why, "", ""))?;
-        Ok(match port.container {
-            Some(number) => ("container", number),
-            None => ("host", port.host.unwrap_or_default()),
-        })
-    }
+/// The requested port as the agent's query names it. `process` is the task `id`, or the executor that runs it.
+fn declared_port(
+    call: &Call<'_>,
+    view: &View,
+    process: &Assignment,
+    id: &str,
+) -> Result<(&'static str, u16), Box<Reply>> {
+    let request: PortForward = call.json()?;
+    let all = Sight::default();
+    let task = Seen::new(&view.state, &all).assignment(&process.key.framework, id);
+    let ports = ports_of(&view.state, task.unwrap_or(process));
+    let port = request.select(&format!("task {id}"), &ports);
+    let port = port.map_err(|why| reply::problem(StatusCode::NOT_FOUND, why, "", ""))?;
+    Ok(match port.container {
+        Some(number) => ("container", number),
+        None => ("host", port.host.unwrap_or_default()),
+    })
 }

@@ -14,20 +14,18 @@ use shoal_serve_core::review::with_context;
 use super::apply::aside;
 use super::{Call, Outcome, put_age};
 
-impl Call<'_> {
-    pub(super) async fn loss(&self, selectors: &str) -> Outcome {
-        let (view, sight, api) = (self.view().await?, self.sight(), Arc::clone(self.api));
-        let (selectors, age) = (selectors.to_owned(), (view.index, view.age));
-        let predict = move || {
-            let (departure, names) = select(&view.state, &selectors)?;
-            Ok(with_context(&api, &view, &sight, |it| {
-                loss(it, departure, names)
-            }))
-        };
-        let mut reply = aside(self.api, predict).await?;
-        put_age(&mut reply, age);
-        Ok(reply)
-    }
+pub(super) async fn predict(call: &Call<'_>, selectors: &str) -> Outcome {
+    let (view, sight, api) = (call.view().await?, call.sight(), Arc::clone(call.api));
+    let (selectors, age) = (selectors.to_owned(), (view.index, view.age));
+    let predict = move || {
+        let (departure, names) = select(&view.state, &selectors)?;
+        Ok(with_context(&api, &view, &sight, |it| {
+            loss(it, departure, names)
+        }))
+    };
+    let mut reply = aside(call.api, predict).await?;
+    put_age(&mut reply, age);
+    Ok(reply)
 }
 
 /// The machines that selectors name, and their names. A master stops with the agent on its node.

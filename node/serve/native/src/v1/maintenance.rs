@@ -26,87 +26,85 @@ use super::{Call, Outcome, done, listing};
 #[serde(deny_unknown_fields)]
 struct Nothing {}
 
-impl Call<'_> {
-    pub(super) async fn maintenance(&self) -> Outcome {
-        let view = self.view().await?;
-        let sight = self.sight();
-        let is_shown = sight.sees_all(List::GetMaintenanceStatuses);
-        let machines = view.state.offers.machines().filter(|_| is_shown);
-        let rows = machines.map(|row| {
-            let agents = agents_of(&view.state, &row.machine).into_iter();
-            let agents = agents.map(|(id, name)| MachineAgent {
-                id: id.to_string(),
-                name,
-            });
-            let mode = match row.mode {
-                MachineMode::Draining => "draining",
-                MachineMode::Down => "down",
-            };
-            MachineMaintenance {
-                machine: name_of(&row.machine),
-                mode: mode.to_owned(),
-                start: row.unavailability.start.as_seconds(),
-                duration: row.unavailability.duration.map(|time| time.as_secs_f64()),
-                agents: agents.collect(),
-                answers: answers_of(&view.state, &row.machine),
-            }
+pub(super) async fn maintenance(call: &Call<'_>) -> Outcome {
+    let view = call.view().await?;
+    let sight = call.sight();
+    let is_shown = sight.sees_all(List::GetMaintenanceStatuses);
+    let machines = view.state.offers.machines().filter(|_| is_shown);
+    let rows = machines.map(|row| {
+        let agents = agents_of(&view.state, &row.machine).into_iter();
+        let agents = agents.map(|(id, name)| MachineAgent {
+            id: id.to_string(),
+            name,
         });
-        let machines = rows.collect();
-        Ok(listing(&view, &MaintenanceList { machines }))
-    }
-
-    pub(super) async fn maintain(&self, verb: MachineVerb, name: &str) -> Outcome {
-        let view = self.view().await?;
-        let machine = machine_named(&view.state, name)?;
-        let agents = agents_of(&view.state, &machine);
-        let tasks = agents
-            .iter()
-            .flat_map(|(id, _)| view.state.offers.tasks_of_agent(*id));
-        let tasks = tasks.filter(|task| task.row.holds()).count();
-        let document = MaintenanceChanged {
-            machine: name_of(&machine),
-            tasks,
+        let mode = match row.mode {
+            MachineMode::Draining => "draining",
+            MachineMode::Down => "down",
         };
-        let order = self.machine_order(verb, machine)?;
-        match self.master.ask(Request::Maintain(order)).await {
-            Answer::Done => Ok(reply::json(StatusCode::OK, &document)),
-            answer => done(&answer),
+        MachineMaintenance {
+            machine: name_of(&row.machine),
+            mode: mode.to_owned(),
+            start: row.unavailability.start.as_seconds(),
+            duration: row.unavailability.duration.map(|time| time.as_secs_f64()),
+            agents: agents.collect(),
+            answers: answers_of(&view.state, &row.machine),
         }
-    }
+    });
+    let machines = rows.collect();
+    Ok(listing(&view, &MaintenanceList { machines }))
+}
 
-    fn machine_order(
-        &self,
-        verb: MachineVerb,
-        machine: Machine,
-    ) -> Result<MaintenanceOrder, Box<Reply>> {
-        if verb != MachineVerb::Schedule {
-            let Nothing {} = self.json()?;
-        }
-        let machines = vec![machine];
-        Ok(match verb {
-            MachineVerb::Cancel => MaintenanceOrder::Cancel(machines),
-            MachineVerb::Down => MaintenanceOrder::Down(machines),
-            MachineVerb::Up => MaintenanceOrder::Up(machines),
-            MachineVerb::Schedule => {
-                let NewMaintenanceWindow { start, duration } = self.json()?;
-                let duration = duration.map(Duration::try_from_secs_f64).transpose();
-                let duration = duration.map_err(|_| {
-                    let error = "duration must be a number of seconds";
-                    Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
-                })?;
-                // Beyond its range a time is the end of it.
-                let start = start.map(|start| Timestamp::from_nanos((start * 1e9) as i64));
-                let unavailability = Unavailability {
-                    start: start.unwrap_or_else(clock::calendar),
-                    duration,
-                };
-                MaintenanceOrder::Plan(Window {
-                    machines,
-                    unavailability,
-                })
-            }
-        })
+pub(super) async fn maintain(call: &Call<'_>, verb: MachineVerb, name: &str) -> Outcome {
+    let view = call.view().await?;
+    let machine = machine_named(&view.state, name)?;
+    let agents = agents_of(&view.state, &machine);
+    let tasks = agents
+        .iter()
+        .flat_map(|(id, _)| view.state.offers.tasks_of_agent(*id));
+    let tasks = tasks.filter(|task| task.row.holds()).count();
+    let document = MaintenanceChanged {
+        machine: name_of(&machine),
+        tasks,
+    };
+    let order = machine_order(call, verb, machine)?;
+    match call.master.ask(Request::Maintain(order)).await {
+        Answer::Done => Ok(reply::json(StatusCode::OK, &document)),
+        answer => done(&answer),
     }
+}
+
+fn machine_order(
+    call: &Call<'_>,
+    verb: MachineVerb,
+    machine: Machine,
+) -> Result<MaintenanceOrder, Box<Reply>> {
+    if verb != MachineVerb::Schedule {
+        let Nothing {} = call.json()?;
+    }
+    let machines = vec![machine];
+    Ok(match verb {
+        MachineVerb::Cancel => MaintenanceOrder::Cancel(machines),
+        MachineVerb::Down => MaintenanceOrder::Down(machines),
+        MachineVerb::Up => MaintenanceOrder::Up(machines),
+        MachineVerb::Schedule => {
+            let NewMaintenanceWindow { start, duration } = call.json()?;
+            let duration = duration.map(Duration::try_from_secs_f64).transpose();
+            let duration = duration.map_err(|_| {
+                let error = "duration must be a number of seconds";
+                Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
+            })?;
+            // Beyond its range a time is the end of it.
+            let start = start.map(|start| Timestamp::from_nanos((start * 1e9) as i64));
+            let unavailability = Unavailability {
+                start: start.unwrap_or_else(clock::calendar),
+                duration,
+            };
+            MaintenanceOrder::Plan(Window {
+                machines,
+                unavailability,
+            })
+        }
+    })
 }
 
 fn name_of(machine: &Machine) -> MachineName {

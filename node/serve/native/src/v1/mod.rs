@@ -6,6 +6,7 @@ mod agent_metrics;
 mod agents;
 pub mod apply;
 mod backup;
+mod call;
 pub mod copy;
 mod deployments;
 mod drains;
@@ -58,17 +59,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::HeaderValue;
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use shoal_api::job::JobRefusal;
 use shoal_api::{Index, RunRefusal, ServiceRefusal};
-use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
-use shoal_consequences::Change;
+use shoal_auth::authorize::{Caller, Denied};
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
-use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
@@ -79,8 +77,8 @@ use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page, responses};
 use shoal_v1::responses::Empty;
-use shoal_v1::warning::Warning;
 
+use call::Call;
 pub use images::leader::{run as run_image_inspections, run_images};
 pub use images::records::visible as loaded_images;
 use inside::Session;
@@ -143,7 +141,7 @@ pub async fn answer(
         return *refused;
     }
     audit::name_from_body(&bytes, &["name", "master", "service"]);
-    let call = Call {
+    let call = &Call {
         api,
         caller,
         master,
@@ -152,184 +150,92 @@ pub async fn answer(
         headers: &parts.headers,
         body: &bytes,
     };
-    let outcome = call.serve(ours).await;
+    let outcome = serve(call, ours).await;
     outcome.unwrap_or_else(|refusal| *refusal)
 }
 
-/// One request, taken apart.
-struct Call<'a> {
-    api: &'a Arc<Api>,
-    caller: &'a Caller,
-    master: &'a Mailbox,
-    query: Option<&'a str>,
-    review: Review,
-    headers: &'a HeaderMap,
-    body: &'a [u8],
+/// [`answer`] has already handled the requests whose body or connection is a stream.
+async fn serve(call: &Call<'_>, ours: Ours) -> Outcome {
+    match ours {
+        Ours::Session => Ok(session::session(call)),
+        Ours::Events => events::events(call).await,
+        Ours::Agents => agent_list::agents(call).await,
+        Ours::Agent(agent) => agent_list::agent(call, &agent).await,
+        Ours::AgentMap => agent_list::agent_map(call).await,
+        Ours::AgentOrder(verb, agent) => agents::order_agent(call, verb, &agent).await,
+        Ours::Migrate(agent) => drains::migrate(call, &agent).await,
+        Ours::Loss(selectors) => loss::predict(call, &selectors).await,
+        Ours::Migrations => drains::migrations(call).await,
+        Ours::EndWait => agents::end_wait(call).await,
+        Ours::Rebalance => rebalance::spread_evenly(call).await,
+        Ours::Reboots(route) => reboots::reboots(call, route).await,
+        Ours::Maintenance => maintenance::maintenance(call).await,
+        Ours::Maintain(verb, machine) => maintenance::maintain(call, verb, &machine).await,
+        Ours::Frameworks => frameworks::frameworks(call).await,
+        Ours::Teardown(framework) => frameworks::teardown(call, &framework).await,
+        Ours::Offers => frameworks::offers(call).await,
+        Ours::Tasks => task_list::tasks(call).await,
+        Ours::Task(task) => tasks::task(call, &task).await,
+        Ours::TaskLogs(task) => tasks::task_logs(call, &task).await,
+        Ours::AccessLog(service) => access_log::access_log(call, &service).await,
+        Ours::TaskFiles(task) => inside::task_files(call, &task).await,
+        Ours::TaskFile(task) => inside::task_file(call, &task).await,
+        Ours::Usage(task) => usage::usage(call, task.as_deref()).await,
+        Ours::AgentHistory(agent) => usage_history::agent_history(call, &agent).await,
+        Ours::ServiceHistory(name) => usage_history::service_history(call, &name).await,
+        Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => unreachable!(),
+        Ours::Resolve => resolve::resolve_name(call).await,
+        Ours::Names => resolve::list_names(call).await,
+        Ours::Timeline(task) => timeline::timeline(call, &task).await,
+        Ours::TaskKill(task) => tasks::task_kill(call, &task).await,
+        Ours::Jobs => jobs::list::jobs(call).await,
+        Ours::JobGraph => jobs::graph::job_graph(call).await,
+        Ours::PauseJobs(switch) => jobs::pause_jobs(call, switch).await,
+        Ours::JobRuns(job) => jobs::job_runs(call, &job).await,
+        Ours::JobOrder(verb, job) => jobs::order_job(call, verb, &job).await,
+        Ours::Runs => runs::create_run(call).await,
+        Ours::Run(run) => runs::run(call, &run).await,
+        Ours::RunKill(run) => runs::kill_run(call, &run).await,
+        Ours::Specs(name) => specs::specs(call, name).await,
+        Ours::Roles => roles::roles(call).await,
+        Ours::AgentMetrics(agent) => agent_metrics::agent_metrics(call, &agent).await,
+        Ours::Targets => targets::targets(call).await,
+        Ours::Published => published::published(call).await,
+        Ours::Networks => networks::networks(call).await,
+        Ours::NetworkRange => networks::set_network_range(call).await,
+        Ours::Traefik => traefik::traefik(call).await,
+        Ours::RoleWeight(role) => roles::set_weight(call, &role).await,
+        Ours::RoleQuota(role) => roles::set_quota(call, &role).await,
+        Ours::Deployments(route) => serve_deployments(call, route).await,
+        Ours::Why(name) => why::why(call, &name).await,
+        Ours::Status(route) => status::status(call, route).await,
+        Ours::Images(route) => images::images(call, route).await,
+        Ours::Volumes(route) => volume_data::volume_data(call, route).await,
+        Ours::Trash(route) => trash::trash(call, route).await,
+        Ours::Security(route) => security::security(call, route).await,
+        Ours::Quorum => quorum::quorum(call).await,
+        Ours::Backup => backup::backup(call).await,
+        Ours::QuorumRemove => quorum::quorum_remove(call).await,
+        Ours::QuorumTransfer => quorum::quorum_transfer(call).await,
+        Ours::QuorumPromote => quorum::quorum_promote(call).await,
+        Ours::Upgrade => upgrade::upgrade_status(call).await,
+        Ours::UpgradeFinalize => upgrade::finalize_upgrade(call).await,
+        Ours::UpgradeUpload | Ours::OnHost(..) => unreachable!("it is a stream"),
+        Ours::UpgradeApply => upgrade_rollout::apply_upgrade(call).await,
+        Ours::UpgradeCancel => upgrade_rollout::cancel_upgrade(call).await,
+    }
 }
 
-impl Call<'_> {
-    /// [`answer`] has already handled the requests whose body or connection is a stream.
-    async fn serve(&self, ours: Ours) -> Outcome {
-        match ours {
-            Ours::Session => Ok(self.session()),
-            Ours::Events => self.events().await,
-            Ours::Agents => self.agents().await,
-            Ours::Agent(agent) => self.agent(&agent).await,
-            Ours::AgentMap => self.agent_map().await,
-            Ours::AgentOrder(verb, agent) => self.order_agent(verb, &agent).await,
-            Ours::Migrate(agent) => self.migrate(&agent).await,
-            Ours::Loss(selectors) => self.loss(&selectors).await,
-            Ours::Migrations => self.migrations().await,
-            Ours::EndWait => self.end_wait().await,
-            Ours::Rebalance => self.rebalance().await,
-            Ours::Reboots(route) => self.reboots(route).await,
-            Ours::Maintenance => self.maintenance().await,
-            Ours::Maintain(verb, machine) => self.maintain(verb, &machine).await,
-            Ours::Frameworks => self.frameworks().await,
-            Ours::Teardown(framework) => self.teardown(&framework).await,
-            Ours::Offers => self.offers().await,
-            Ours::Tasks => self.tasks().await,
-            Ours::Task(task) => self.task(&task).await,
-            Ours::TaskLogs(task) => self.task_logs(&task).await,
-            Ours::AccessLog(service) => self.access_log(&service).await,
-            Ours::TaskFiles(task) => self.task_files(&task).await,
-            Ours::TaskFile(task) => self.task_file(&task).await,
-            Ours::Usage(task) => self.usage(task.as_deref()).await,
-            Ours::AgentHistory(agent) => self.agent_history(&agent).await,
-            Ours::ServiceHistory(name) => self.service_history(&name).await,
-            Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => unreachable!(),
-            Ours::Resolve => self.resolve_name().await,
-            Ours::Names => self.list_names().await,
-            Ours::Timeline(task) => self.timeline(&task).await,
-            Ours::TaskKill(task) => self.task_kill(&task).await,
-            Ours::Jobs => self.jobs().await,
-            Ours::JobGraph => self.job_graph().await,
-            Ours::PauseJobs(switch) => self.pause_jobs(switch).await,
-            Ours::JobRuns(job) => self.job_runs(&job).await,
-            Ours::JobOrder(verb, job) => self.order_job(verb, &job).await,
-            Ours::Runs => self.create_run().await,
-            Ours::Run(run) => self.run(&run).await,
-            Ours::RunKill(run) => self.kill_run(&run).await,
-            Ours::Specs(name) => self.specs(name).await,
-            Ours::Roles => self.roles().await,
-            Ours::AgentMetrics(agent) => self.agent_metrics(&agent).await,
-            Ours::Targets => self.targets().await,
-            Ours::Published => self.published().await,
-            Ours::Networks => self.networks().await,
-            Ours::NetworkRange => self.set_network_range().await,
-            Ours::Traefik => self.traefik().await,
-            Ours::RoleWeight(role) => self.set_weight(&role).await,
-            Ours::RoleQuota(role) => self.set_quota(&role).await,
-            Ours::Deployments(route) => self.serve_deployments(route).await,
-            Ours::Why(name) => self.why(&name).await,
-            Ours::Status(route) => self.status(route).await,
-            Ours::Images(route) => self.images(route).await,
-            Ours::Volumes(route) => self.volume_data(route).await,
-            Ours::Trash(route) => self.trash(route).await,
-            Ours::Security(route) => self.security(route).await,
-            Ours::Quorum => self.quorum().await,
-            Ours::Backup => self.backup().await,
-            Ours::QuorumRemove => self.quorum_remove().await,
-            Ours::QuorumTransfer => self.quorum_transfer().await,
-            Ours::QuorumPromote => self.quorum_promote().await,
-            Ours::Upgrade => self.upgrade_status().await,
-            Ours::UpgradeFinalize => self.finalize_upgrade().await,
-            Ours::UpgradeUpload | Ours::OnHost(..) => unreachable!("it is a stream"),
-            Ours::UpgradeApply => self.apply_upgrade().await,
-            Ours::UpgradeCancel => self.cancel_upgrade().await,
-        }
-    }
-
-    async fn serve_deployments(&self, route: Deployments) -> Outcome {
-        match route {
-            Deployments::List => self.deployments().await,
-            Deployments::One(id) => self.deployment(&id).await,
-            Deployments::Scaling => self.scaling().await,
-            Deployments::Traffic(name) => self.traffic(&name).await,
-            Deployments::Rollouts => self.rollouts().await,
-            Deployments::History(service) => self.history(&service).await,
-            Deployments::Definition(service) => self.definition(&service).await,
-            Deployments::Steer(how, id) => self.steer(&id, how).await,
-        }
-    }
-
-    /// A value of the query.
-    fn parameter(&self, name: &str) -> Option<String> {
-        query(self.query, name)
-    }
-
-    /// Whether the caller may do this to what the request names.
-    fn may(&self, list: List, object: Object<'_>) -> Result<(), Box<Reply>> {
-        let policy = &self.api.policy;
-        allowed(policy.authorize(self.caller, Action::Ruled(list), object))
-    }
-
-    /// The consequences of a change that may be made now. A dry run ends here.
-    async fn check(&self, view: &View, change: Change) -> Result<Vec<Warning>, Box<Reply>> {
-        self.review.check(self.api, self.caller, view, change).await
-    }
-
-    /// What the caller sees.
-    fn sight(&self) -> Sight {
-        self.api.policy.sight(self.caller)
-    }
-
-    /// The body as JSON of that form; an empty body is an empty object.
-    fn json<T: DeserializeOwned>(&self) -> Result<T, Box<Reply>> {
-        let text: &[u8] = if self.body.is_empty() {
-            b"{}"
-        } else {
-            self.body
-        };
-        serde_json::from_slice(text).map_err(|error| {
-            Box::new(reply::problem(
-                StatusCode::BAD_REQUEST,
-                "the request body is invalid",
-                reply::excerpt(&error),
-                "",
-            ))
-        })
-    }
-
-    /// The ledger, current; with `stale=ok` as it is here.
-    async fn view(&self) -> Result<View, Box<Reply>> {
-        match self.parameter("stale").as_deref() {
-            Some("ok") => self.stale().await,
-            Some(_) | None => self.ask_for_view(shoal_master::Request::Read).await,
-        }
-    }
-
-    /// A listing, written aside: neither the machine nor other connections wait for it.
-    async fn written<T: Serialize>(
-        &self,
-        view: View,
-        write: impl FnOnce(&View) -> T + Send + 'static,
-    ) -> Outcome {
-        let of = (view.index, view.age);
-        let write =
-            move || serde_json::to_string(&write(&view)).expect("a listing is plain data") + "\n";
-        let written = shoal_serve_core::listing::written(self.api, "application/json", write).await;
-        let mut reply = written.map_err(|_| busy())?;
-        put_age(&mut reply, of);
-        Ok(reply)
-    }
-
-    /// The ledger as it is here.
-    async fn stale(&self) -> Result<View, Box<Reply>> {
-        self.ask_for_view(shoal_master::Request::ReadStale).await
-    }
-
-    async fn ask_for_view(&self, request: shoal_master::Request) -> Result<View, Box<Reply>> {
-        match self.master.ask(request).await {
-            Answer::State(view) => Ok(view),
-            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
-            Answer::Done
-            | Answer::RunCreated(_)
-            | Answer::Deployed(_)
-            | Answer::Batch(_)
-            | Answer::File(_)
-            | Answer::Explained(_) => Err(Box::new(unexpected())),
-        }
+async fn serve_deployments(call: &Call<'_>, route: Deployments) -> Outcome {
+    match route {
+        Deployments::List => deployments::deployments(call).await,
+        Deployments::One(id) => deployments::deployment(call, &id).await,
+        Deployments::Scaling => scaling::scaling(call).await,
+        Deployments::Traffic(name) => traffic::traffic(call, &name).await,
+        Deployments::Rollouts => rollouts::rollouts(call).await,
+        Deployments::History(service) => rollouts::history(call, &service).await,
+        Deployments::Definition(service) => rollouts::definition(call, &service).await,
+        Deployments::Steer(how, id) => deployments::steer(call, &id, how).await,
     }
 }
 

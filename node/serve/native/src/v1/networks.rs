@@ -18,101 +18,99 @@ use shoal_v1::networks::{NetworkAgent, NetworkList, NetworkMember, NetworkRange,
 
 use super::{Call, Outcome, refusal};
 
-impl Call<'_> {
-    pub(super) async fn networks(&self) -> Outcome {
-        let (state, sight) = (self.view().await?.state, self.sight());
-        let only = shoal_http::query::query(self.query, "workload");
-        let sees = |id: &str| match (ServiceId::new(id), JobName::new(id)) {
-            _ if only.as_ref().is_some_and(|it| it != id) => false,
-            (Ok(id), _) => state
-                .services
-                .service(&id)
-                .is_some_and(|row| sight.service(&id, &row.spec)),
-            (_, Ok(name)) => state
-                .jobs
-                .job(&name)
-                .is_some_and(|row| visibility::sees(&sight, &name, row)),
-            (Err(_), Err(_)) => false,
-        };
-        let problems = self.api.routes.networks.problems.by_node();
-        let mut list = NetworkList {
-            range: Range::of(&state, CLUSTER).all.to_string(),
-            ..NetworkList::default()
-        };
-        for (scope, table) in tables(&state) {
-            let visible = table.services.iter().filter(|it| sees(&it.id));
-            list.members
-                .extend(visible.flat_map(|it| members(&table, it)));
-            let peers = table
-                .peers
-                .into_iter()
-                .filter(|_| only.is_none() && self.caller.prefix().is_none());
-            list.agents.extend(peers.map(|peer| {
-                NetworkAgent {
-                    agent: peer.name,
-                    site: (scope != CLUSTER).then(|| scope.to_owned()),
-                    subnet: peer.subnet.to_string(),
-                    endpoint: peer
-                        .tunnel
-                        .map(|it| HostPort::new(&peer.host, it.port as u16).to_string()),
-                    problems: problems
-                        .get(&peer.node.into())
-                        .map_or_else(Vec::new, |it| it.to_vec()),
-                }
-            }));
-        }
-        list.members.sort_by(|a, b| a.network.cmp(&b.network));
-        list.agents
-            .sort_by(|a, b| (&a.site, &a.agent).cmp(&(&b.site, &b.agent)));
-        Ok(reply::json(StatusCode::OK, &list))
+pub(super) async fn networks(call: &Call<'_>) -> Outcome {
+    let (state, sight) = (call.view().await?.state, call.sight());
+    let only = shoal_http::query::query(call.query, "workload");
+    let sees = |id: &str| match (ServiceId::new(id), JobName::new(id)) {
+        _ if only.as_ref().is_some_and(|it| it != id) => false,
+        (Ok(id), _) => state
+            .services
+            .service(&id)
+            .is_some_and(|row| sight.service(&id, &row.spec)),
+        (_, Ok(name)) => state
+            .jobs
+            .job(&name)
+            .is_some_and(|row| visibility::sees(&sight, &name, row)),
+        (Err(_), Err(_)) => false,
+    };
+    let problems = call.api.routes.networks.problems.by_node();
+    let mut list = NetworkList {
+        range: Range::of(&state, CLUSTER).all.to_string(),
+        ..NetworkList::default()
+    };
+    for (scope, table) in tables(&state) {
+        let visible = table.services.iter().filter(|it| sees(&it.id));
+        list.members
+            .extend(visible.flat_map(|it| members(&table, it)));
+        let peers = table
+            .peers
+            .into_iter()
+            .filter(|_| only.is_none() && call.caller.prefix().is_none());
+        list.agents.extend(peers.map(|peer| {
+            NetworkAgent {
+                agent: peer.name,
+                site: (scope != CLUSTER).then(|| scope.to_owned()),
+                subnet: peer.subnet.to_string(),
+                endpoint: peer
+                    .tunnel
+                    .map(|it| HostPort::new(&peer.host, it.port as u16).to_string()),
+                problems: problems
+                    .get(&peer.node.into())
+                    .map_or_else(Vec::new, |it| it.to_vec()),
+            }
+        }));
     }
+    list.members.sort_by(|a, b| a.network.cmp(&b.network));
+    list.agents
+        .sort_by(|a, b| (&a.site, &a.agent).cmp(&(&b.site, &b.agent)));
+    Ok(reply::json(StatusCode::OK, &list))
+}
 
-    pub(super) async fn set_network_range(&self) -> Outcome {
-        let problem =
-            |status, error: String, hint: &str| Box::new(reply::problem(status, error, "", hint));
-        let (change, state) = (self.json::<NetworkRange>()?, self.view().await?.state);
-        if !state.level().supports(Feature::PrivateNetworks) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::PrivateNetworks.level(),
-            ))));
-        }
-        let invalid = |why: &str| {
-            problem(
-                StatusCode::BAD_REQUEST,
-                format!("invalid range '{:.50}': {why}", change.range),
-                "",
-            )
-        };
-        let range = Range::parse(&change.range).map_err(invalid)?;
-        let scope = change.site.as_deref().unwrap_or(CLUSTER);
-        if scope != CLUSTER
-            && !state
-                .offers
-                .agents()
-                .any(|(_, row)| *scope_of(&row.info) == *scope)
-        {
-            return Err(problem(
-                StatusCode::NOT_FOUND,
-                format!("no remote site is named '{scope:.100}'"),
-                "other sites use the cluster's range",
-            ));
-        }
-        let kept = kept_sites(&state, scope, range);
-        let harm = harm(&state, scope, range, &kept).map_err(|why| invalid(&why))?;
-        if let Some((error, hint)) = harm.filter(|_| !change.force) {
-            return Err(problem(StatusCode::CONFLICT, error, &hint));
-        }
-        let write = |_: &_, writes: &mut Transaction| {
-            writes.put(scope, &range);
-            kept.iter().for_each(|(site, own)| writes.put(site, own));
-            Ok(())
-        };
-        let written = records::update(self.master, write).await;
-        written
-            .and_then(|it| it)
-            .map_err(|it| Box::new(refusal(&it)))?;
-        Ok(reply::json(StatusCode::OK, &change))
+pub(super) async fn set_network_range(call: &Call<'_>) -> Outcome {
+    let problem =
+        |status, error: String, hint: &str| Box::new(reply::problem(status, error, "", hint));
+    let (change, state) = (call.json::<NetworkRange>()?, call.view().await?.state);
+    if !state.level().supports(Feature::PrivateNetworks) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(
+            Feature::PrivateNetworks.level(),
+        ))));
     }
+    let invalid = |why: &str| {
+        problem(
+            StatusCode::BAD_REQUEST,
+            format!("invalid range '{:.50}': {why}", change.range),
+            "",
+        )
+    };
+    let range = Range::parse(&change.range).map_err(invalid)?;
+    let scope = change.site.as_deref().unwrap_or(CLUSTER);
+    if scope != CLUSTER
+        && !state
+            .offers
+            .agents()
+            .any(|(_, row)| *scope_of(&row.info) == *scope)
+    {
+        return Err(problem(
+            StatusCode::NOT_FOUND,
+            format!("no remote site is named '{scope:.100}'"),
+            "other sites use the cluster's range",
+        ));
+    }
+    let kept = kept_sites(&state, scope, range);
+    let harm = harm(&state, scope, range, &kept).map_err(|why| invalid(&why))?;
+    if let Some((error, hint)) = harm.filter(|_| !change.force) {
+        return Err(problem(StatusCode::CONFLICT, error, &hint));
+    }
+    let write = |_: &_, writes: &mut Transaction| {
+        writes.put(scope, &range);
+        kept.iter().for_each(|(site, own)| writes.put(site, own));
+        Ok(())
+    };
+    let written = records::update(call.master, write).await;
+    written
+        .and_then(|it| it)
+        .map_err(|it| Box::new(refusal(&it)))?;
+    Ok(reply::json(StatusCode::OK, &change))
 }
 
 fn tables(state: &State) -> impl Iterator<Item = (&str, Table)> {

@@ -14,28 +14,26 @@ use shoal_v1::published::{InstancePort, Published};
 use super::paging::Paging;
 use super::{Call, Outcome};
 
-impl Call<'_> {
-    pub(super) async fn published(&self) -> Outcome {
-        let (hub, sight) = (Arc::clone(&self.api.routes), self.sight());
-        let adds_unpublished = self.parameter("unpublished").as_deref() == Some("true");
-        let paging = Paging::of(self.query)?;
-        self.written(self.view().await?, move |view| {
-            let state = &*view.state;
-            let mut endpoints = endpoints(state, &sight);
-            let unpublished = match adds_unpublished {
-                true => unpublished(state, &sight, &paging, &endpoints),
-                false => Vec::new(),
-            };
-            endpoints.retain(|it| paging.matches(&[it.service.as_str(), &it.name]));
-            let (page, total) = paging.page(endpoints);
-            Published {
-                ports: describe(state, &AgentReports::of(&hub, state), page),
-                total,
-                unpublished,
-            }
-        })
-        .await
-    }
+pub(super) async fn published(call: &Call<'_>) -> Outcome {
+    let (hub, sight) = (Arc::clone(&call.api.routes), call.sight());
+    let adds_unpublished = call.parameter("unpublished").as_deref() == Some("true");
+    let paging = Paging::of(call.query)?;
+    call.written(call.view().await?, move |view| {
+        let state = &*view.state;
+        let mut endpoints = endpoints(state, &sight);
+        let unpublished = match adds_unpublished {
+            true => unpublished(state, &sight, &paging, &endpoints),
+            false => Vec::new(),
+        };
+        endpoints.retain(|it| paging.matches(&[it.service.as_str(), &it.name]));
+        let (page, total) = paging.page(endpoints);
+        Published {
+            ports: describe(state, &AgentReports::of(&hub, state), page),
+            total,
+            unpublished,
+        }
+    })
+    .await
 }
 
 /// The ports of one healthy instance of each visible service that publishes no port.

@@ -16,63 +16,60 @@ use shoal_v1::drain::{MoveStatus, RebalancePlan, RebalanceRequest, Skipped};
 use super::drains::{agent_name, check_level};
 use super::{Call, Outcome, allowed, done, listing, unexpected};
 
-impl Call<'_> {
-    pub(super) async fn rebalance(&self) -> Outcome {
-        let request: RebalanceRequest = self.json()?;
-        let view = self.view().await?;
-        check_level(&view.state, &DrainCommand::Rebalance(Vec::new()))?;
-        let (mut services, mut skipped) = (Vec::new(), Vec::new());
-        for (id, row) in self.selected(&view.state, request.service.as_deref())? {
-            match skip_reason(&view.state, row) {
-                None => services.push(row.number),
-                Some(reason) => skipped.push(Skipped {
-                    service: id.to_string(),
-                    reason: reason.to_owned(),
-                }),
-            }
+pub(super) async fn spread_evenly(call: &Call<'_>) -> Outcome {
+    let request: RebalanceRequest = call.json()?;
+    let view = call.view().await?;
+    check_level(&view.state, &DrainCommand::Rebalance(Vec::new()))?;
+    let (mut services, mut skipped) = (Vec::new(), Vec::new());
+    for (id, row) in selected(call, &view.state, request.service.as_deref())? {
+        match skip_reason(&view.state, row) {
+            None => services.push(row.number),
+            Some(reason) => skipped.push(Skipped {
+                service: id.to_string(),
+                reason: reason.to_owned(),
+            }),
         }
-        let (state, now) = (Arc::clone(&view.state), view.time);
-        let moves = tokio::task::spawn_blocking(move || rebalance(&state, now, &services)).await;
-        let moves = moves.map_err(|_| Box::new(unexpected()))?;
-        if !moves.is_empty() && !request.dry_run {
-            let command = DrainCommand::Rebalance(moves.clone());
-            done(&self.master.ask(Request::Drain(command)).await)?;
-        }
-        let sight = self.sight();
-        let moves = describe(&view.state, &Seen::new(&view.state, &sight), moves);
-        Ok(listing(&view, &RebalancePlan { moves, skipped }))
     }
+    let (state, now) = (Arc::clone(&view.state), view.time);
+    let moves = tokio::task::spawn_blocking(move || rebalance(&state, now, &services)).await;
+    let moves = moves.map_err(|_| Box::new(unexpected()))?;
+    if !moves.is_empty() && !request.dry_run {
+        let command = DrainCommand::Rebalance(moves.clone());
+        done(&call.master.ask(Request::Drain(command)).await)?;
+    }
+    let sight = call.sight();
+    let moves = describe(&view.state, &Seen::new(&view.state, &sight), moves);
+    Ok(listing(&view, &RebalancePlan { moves, skipped }))
+}
 
-    /// The named service, or all that the caller may change.
-    fn selected<'a>(
-        &self,
-        state: &'a State,
-        name: Option<&str>,
-    ) -> Result<Vec<(&'a ServiceId, &'a ServiceRow)>, Box<Reply>> {
-        let sight = self.sight();
-        let seen = Seen::new(state, &sight);
-        let may = |id, row: &ServiceRow| {
-            authorization::serve(&self.api.policy, self.caller, id, &row.spec)
-        };
-        let mut all = state.services.services().filter(|(id, _)| seen.service(id));
-        let Some(name) = name else {
-            return Ok(all.filter(|(id, row)| may(*id, row).is_ok()).collect());
-        };
-        let path = format!("/{}", name.trim_matches('/'));
-        let Some((id, row)) = all.find(|(id, _)| id.as_str() == path) else {
-            let path: String = path.chars().take(200).collect();
-            let error = format!("service '{path}' does not exist");
-            let hint = "`shoal services` lists the services";
-            return Err(Box::new(reply::problem(
-                StatusCode::NOT_FOUND,
-                error,
-                "",
-                hint,
-            )));
-        };
-        allowed(may(id, row))?;
-        Ok(vec![(id, row)])
-    }
+/// The named service, or all that the caller may change.
+fn selected<'a>(
+    call: &Call<'_>,
+    state: &'a State,
+    name: Option<&str>,
+) -> Result<Vec<(&'a ServiceId, &'a ServiceRow)>, Box<Reply>> {
+    let sight = call.sight();
+    let seen = Seen::new(state, &sight);
+    let may =
+        |id, row: &ServiceRow| authorization::serve(&call.api.policy, call.caller, id, &row.spec);
+    let mut all = state.services.services().filter(|(id, _)| seen.service(id));
+    let Some(name) = name else {
+        return Ok(all.filter(|(id, row)| may(*id, row).is_ok()).collect());
+    };
+    let path = format!("/{}", name.trim_matches('/'));
+    let Some((id, row)) = all.find(|(id, _)| id.as_str() == path) else {
+        let path: String = path.chars().take(200).collect();
+        let error = format!("service '{path}' does not exist");
+        let hint = "`shoal services` lists the services";
+        return Err(Box::new(reply::problem(
+            StatusCode::NOT_FOUND,
+            error,
+            "",
+            hint,
+        )));
+    };
+    allowed(may(id, row))?;
+    Ok(vec![(id, row)])
 }
 
 fn skip_reason(state: &State, row: &ServiceRow) -> Option<&'static str> {

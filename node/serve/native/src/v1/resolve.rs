@@ -22,26 +22,24 @@ use super::task_ports::ports_of;
 use super::{Call, Outcome, listing, tasks};
 use crate::limits;
 
-impl Call<'_> {
-    pub(super) async fn resolve_name(&self) -> Outcome {
-        let name = self.parameter("name").unwrap_or_default();
-        let view = self.view().await?;
-        let mut resolved = resolve(&view.state, &self.sight(), &name)?;
-        let ended = resolved.tasks.iter().filter(|task| task.phase.has_ended());
-        let mut surplus = ended.count().saturating_sub(limits::RESOLVED_ENDED_TASKS);
-        resolved.tasks.retain(|task| {
-            let is_dropped = surplus > 0 && task.phase.has_ended();
-            surplus -= usize::from(is_dropped);
-            !is_dropped
-        });
-        Ok(listing(&view, &resolved))
-    }
+pub(super) async fn resolve_name(call: &Call<'_>) -> Outcome {
+    let name = call.parameter("name").unwrap_or_default();
+    let view = call.view().await?;
+    let mut resolved = resolve(&view.state, &call.sight(), &name)?;
+    let ended = resolved.tasks.iter().filter(|task| task.phase.has_ended());
+    let mut surplus = ended.count().saturating_sub(limits::RESOLVED_ENDED_TASKS);
+    resolved.tasks.retain(|task| {
+        let is_dropped = surplus > 0 && task.phase.has_ended();
+        surplus -= usize::from(is_dropped);
+        !is_dropped
+    });
+    Ok(listing(&view, &resolved))
+}
 
-    pub(super) async fn list_names(&self) -> Outcome {
-        let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| names(&view.state, &sight))
-            .await
-    }
+pub(super) async fn list_names(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (call.view().await?, call.sight());
+    call.written(view, move |view| names(&view.state, &sight))
+        .await
 }
 
 /// What a name refers to.

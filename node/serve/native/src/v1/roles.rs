@@ -15,70 +15,68 @@ use shoal_v1::roles::{NewQuota, NewWeight, RoleInfo, RoleList, RoleResource};
 use super::paging::Paging;
 use super::{Call, Outcome, done};
 
-impl Call<'_> {
-    pub(super) async fn roles(&self) -> Outcome {
-        let (paging, sight) = (Paging::of(self.query)?, self.sight());
-        let write = move |view: &View| {
-            let moment = Moment::of_roles(&view.state, &sight);
-            let entries = role_entries(&moment);
-            let matching = entries
-                .iter()
-                .filter(|(role, _)| paging.matches(&[role.as_str()]));
-            let (page, total) = paging.page(matching);
-            let roles = page.into_iter().map(|(role, entry)| describe(role, entry));
-            RoleList {
-                roles: roles.collect(),
-                total,
-            }
-        };
-        self.written(self.view().await?, write).await
-    }
-
-    pub(super) async fn set_weight(&self, role: &str) -> Outcome {
-        let role = role_named(role)?;
-        self.may(List::UpdateWeights, Object::Named(role.as_str()))?;
-        let body: NewWeight = self.json()?;
-        let weight = Weight::from_f64(body.weight).ok_or_else(|| {
-            bad(format!(
-                "the weight must be from 0.000001 to {}, not {}",
-                Weight::MOST,
-                body.weight
-            ))
-        })?;
-        let request = Request::UpdateWeights(vec![(role, weight)]);
-        done(&self.master.ask(request).await)
-    }
-
-    pub(super) async fn set_quota(&self, role: &str) -> Outcome {
-        let role = role_named(role)?;
-        self.may(List::UpdateQuotas, Object::Named(role.as_str()))?;
-        if role.top() != role {
-            let top = role.top();
-            return Err(bad(format!(
-                "role {role} is nested under {top}, and only top-level roles can have a quota"
-            )));
-        }
-        let body: NewQuota = self.json()?;
-        let quota = Quota {
-            guarantees: amounts(&body.guarantees)?,
-            limits: amounts(&body.limits)?,
-        };
-        let over = |(name, least)| quota.limits.get(name).is_some_and(|most| least > most);
-        if let Some((name, least)) = quota
-            .guarantees
+pub(super) async fn roles(call: &Call<'_>) -> Outcome {
+    let (paging, sight) = (Paging::of(call.query)?, call.sight());
+    let write = move |view: &View| {
+        let moment = Moment::of_roles(&view.state, &sight);
+        let entries = role_entries(&moment);
+        let matching = entries
             .iter()
-            .find(|(name, least)| over((*name, *least)))
-        {
-            return Err(bad(format!(
-                "the guarantee of {least} {name} exceeds the limit"
-            )));
+            .filter(|(role, _)| paging.matches(&[role.as_str()]));
+        let (page, total) = paging.page(matching);
+        let roles = page.into_iter().map(|(role, entry)| describe(role, entry));
+        RoleList {
+            roles: roles.collect(),
+            total,
         }
-        let request = Request::ChangeQuotas(QuotaChange::Update {
-            quotas: vec![(role, quota)],
-            force: body.force,
-        });
-        done(&self.master.ask(request).await)
+    };
+    call.written(call.view().await?, write).await
+}
+
+pub(super) async fn set_weight(call: &Call<'_>, role: &str) -> Outcome {
+    let role = role_named(role)?;
+    call.may(List::UpdateWeights, Object::Named(role.as_str()))?;
+    let body: NewWeight = call.json()?;
+    let weight = Weight::from_f64(body.weight).ok_or_else(|| {
+        bad(format!(
+            "the weight must be from 0.000001 to {}, not {}",
+            Weight::MOST,
+            body.weight
+        ))
+    })?;
+    let request = Request::UpdateWeights(vec![(role, weight)]);
+    done(&call.master.ask(request).await)
+}
+
+pub(super) async fn set_quota(call: &Call<'_>, role: &str) -> Outcome {
+    let role = role_named(role)?;
+    call.may(List::UpdateQuotas, Object::Named(role.as_str()))?;
+    if role.top() != role {
+        let top = role.top();
+        return Err(bad(format!(
+            "role {role} is nested under {top}, and only top-level roles can have a quota"
+        )));
     }
+    let body: NewQuota = call.json()?;
+    let quota = Quota {
+        guarantees: amounts(&body.guarantees)?,
+        limits: amounts(&body.limits)?,
+    };
+    let over = |(name, least)| quota.limits.get(name).is_some_and(|most| least > most);
+    if let Some((name, least)) = quota
+        .guarantees
+        .iter()
+        .find(|(name, least)| over((*name, *least)))
+    {
+        return Err(bad(format!(
+            "the guarantee of {least} {name} exceeds the limit"
+        )));
+    }
+    let request = Request::ChangeQuotas(QuotaChange::Update {
+        quotas: vec![(role, quota)],
+        force: body.force,
+    });
+    done(&call.master.ask(request).await)
 }
 
 fn describe(role: &Role, entry: &RoleEntry<'_>) -> RoleInfo {

@@ -159,114 +159,112 @@ fn resources(text: &str) -> Result<Resources, String> {
     }
 }
 
-impl Call<'_> {
-    pub(super) async fn create_run(&self) -> Outcome {
-        let bad = |why: String| {
-            let error = "cannot create the run";
-            Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
-        };
-        let mut run: NewRun = self.json()?;
-        if let Some(image) = &mut run.image {
-            let (state, prefix) = (self.view().await?.state, self.caller.prefix());
-            super::images::records::visible(&state, prefix)
-                .resolve(prefix.map_or(&run.name, |it| it.stem()), image);
-        }
-        let secrets = secrets(&run.secrets).map_err(bad)?;
-        let demands = demands(&run).map_err(bad)?;
-        let mut spec = spec(run).map_err(bad)?;
-        if let Some(prefix) = self
-            .caller
-            .prefix()
-            .filter(|it| !it.covers_name(&spec.name))
-        {
-            spec.name = format!("{}_{}", prefix.stem(), spec.name).into();
-        }
-        spec.check().map_err(|refused| bad(refused.to_string()))?;
-        let user = spec.user.as_deref().unwrap_or_default();
-        self.may(List::RunTasks, Object::Named(user))?;
-        allowed(self.caller.may_run(&Workload {
-            secrets: &secrets,
-            ..Workload::of_user(user)
-        }))?;
-        allowed(demanded_role(&self.api.policy, self.caller, &demands))?;
-        if self.caller.prefix().is_some() && !demands.is_empty() {
-            let view = self.view().await?;
-            allowed(shoal_serve_core::teams::may_demand(
-                self.caller,
-                &view.state,
-                &demands,
-            ))?;
-        }
-        let (name, count) = (Arc::clone(&spec.name), spec.count);
-        let request = match secrets.is_empty() && demands.is_empty() {
-            true => Request::CreateRun(Box::new(spec)),
-            false => Request::CreateRunWith(Box::new(spec), secrets, demands),
-        };
-        match self.master.ask(request).await {
-            Answer::RunCreated(run) => {
-                let tasks = (0..count)
-                    .filter_map(|number| Slot { run, number }.task_id(&name).ok())
-                    .map(|task| task.to_string())
-                    .collect();
-                let document = CreatedRun { run: run.0, tasks };
-                Ok(reply::json(StatusCode::CREATED, &document))
-            }
-            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
-            Answer::Done
-            | Answer::State(_)
-            | Answer::Deployed(_)
-            | Answer::Batch(_)
-            | Answer::File(_)
-            | Answer::Explained(_) => Err(Box::new(unexpected())),
-        }
+pub(super) async fn create_run(call: &Call<'_>) -> Outcome {
+    let bad = |why: String| {
+        let error = "cannot create the run";
+        Box::new(reply::problem(StatusCode::BAD_REQUEST, error, why, ""))
+    };
+    let mut run: NewRun = call.json()?;
+    if let Some(image) = &mut run.image {
+        let (state, prefix) = (call.view().await?.state, call.caller.prefix());
+        super::images::records::visible(&state, prefix)
+            .resolve(prefix.map_or(&run.name, |it| it.stem()), image);
     }
+    let secrets = secrets(&run.secrets).map_err(bad)?;
+    let demands = demands(&run).map_err(bad)?;
+    let mut spec = spec(run).map_err(bad)?;
+    if let Some(prefix) = call
+        .caller
+        .prefix()
+        .filter(|it| !it.covers_name(&spec.name))
+    {
+        spec.name = format!("{}_{}", prefix.stem(), spec.name).into();
+    }
+    spec.check().map_err(|refused| bad(refused.to_string()))?;
+    let user = spec.user.as_deref().unwrap_or_default();
+    call.may(List::RunTasks, Object::Named(user))?;
+    allowed(call.caller.may_run(&Workload {
+        secrets: &secrets,
+        ..Workload::of_user(user)
+    }))?;
+    allowed(demanded_role(&call.api.policy, call.caller, &demands))?;
+    if call.caller.prefix().is_some() && !demands.is_empty() {
+        let view = call.view().await?;
+        allowed(shoal_serve_core::teams::may_demand(
+            call.caller,
+            &view.state,
+            &demands,
+        ))?;
+    }
+    let (name, count) = (Arc::clone(&spec.name), spec.count);
+    let request = match secrets.is_empty() && demands.is_empty() {
+        true => Request::CreateRun(Box::new(spec)),
+        false => Request::CreateRunWith(Box::new(spec), secrets, demands),
+    };
+    match call.master.ask(request).await {
+        Answer::RunCreated(run) => {
+            let tasks = (0..count)
+                .filter_map(|number| Slot { run, number }.task_id(&name).ok())
+                .map(|task| task.to_string())
+                .collect();
+            let document = CreatedRun { run: run.0, tasks };
+            Ok(reply::json(StatusCode::CREATED, &document))
+        }
+        Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
+        Answer::Done
+        | Answer::State(_)
+        | Answer::Deployed(_)
+        | Answer::Batch(_)
+        | Answer::File(_)
+        | Answer::Explained(_) => Err(Box::new(unexpected())),
+    }
+}
 
-    pub(super) async fn run(&self, run: &str) -> Outcome {
-        let run = number(run)?;
-        let view = self.view().await?;
-        let runs = &view.state.runs;
-        let sight = self.sight();
-        let seen = Seen::new(&view.state, &sight);
-        let Some(row) = runs.run(run).filter(|_| seen.run(run)) else {
+pub(super) async fn run(call: &Call<'_>, run: &str) -> Outcome {
+    let run = number(run)?;
+    let view = call.view().await?;
+    let runs = &view.state.runs;
+    let sight = call.sight();
+    let seen = Seen::new(&view.state, &sight);
+    let Some(row) = runs.run(run).filter(|_| seen.run(run)) else {
+        return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
+    };
+    let tasks = runs.slots_of(run).map(|(key, task)| RunTask {
+        id: key.task_id(&row.spec.name).ok().map(|id| id.to_string()),
+        slot: slot(&view.state, &task.state),
+    });
+    let document = RunProgress {
+        run: run.0,
+        name: row.spec.name.to_string(),
+        count: row.spec.count,
+        unfinished: row.unfinished,
+        killed: row.killed,
+        tasks: tasks.collect(),
+    };
+    Ok(listing(&view, &document))
+}
+
+pub(super) async fn kill_run(call: &Call<'_>, run: &str) -> Outcome {
+    let run = number(run)?;
+    if call.api.policy.restricts(call.caller) {
+        let view = call.view().await?;
+        let name = view.state.runs.run(run).map_or("", |row| &row.spec.name);
+        if !call.sight().covers_name(name) {
             return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
-        };
-        let tasks = runs.slots_of(run).map(|(key, task)| RunTask {
-            id: key.task_id(&row.spec.name).ok().map(|id| id.to_string()),
-            slot: slot(&view.state, &task.state),
-        });
-        let document = RunProgress {
-            run: run.0,
-            name: row.spec.name.to_string(),
-            count: row.spec.count,
-            unfinished: row.unfinished,
-            killed: row.killed,
-            tasks: tasks.collect(),
-        };
-        Ok(listing(&view, &document))
-    }
-
-    pub(super) async fn kill_run(&self, run: &str) -> Outcome {
-        let run = number(run)?;
-        if self.api.policy.restricts(self.caller) {
-            let view = self.view().await?;
-            let name = view.state.runs.run(run).map_or("", |row| &row.spec.name);
-            if !self.sight().covers_name(name) {
-                return Err(Box::new(refusal(&Refused::Run(RunRefusal::NotFound(run)))));
-            }
-            let demands = view.state.runs.demands_of(run);
-            allowed(demanded_role(&self.api.policy, self.caller, demands))?;
-            let user = user_of(&view.state, run);
-            allowed(
-                self.caller
-                    .may_run(&Workload::of_user(user.unwrap_or_default())),
-            )?;
-            self.may(
-                List::RunTasks,
-                user.map_or(Object::Everything, Object::Named),
-            )?;
         }
-        done(&self.master.ask(Request::KillRun(run)).await)
+        let demands = view.state.runs.demands_of(run);
+        allowed(demanded_role(&call.api.policy, call.caller, demands))?;
+        let user = user_of(&view.state, run);
+        allowed(
+            call.caller
+                .may_run(&Workload::of_user(user.unwrap_or_default())),
+        )?;
+        call.may(
+            List::RunTasks,
+            user.map_or(Object::Everything, Object::Named),
+        )?;
     }
+    done(&call.master.ask(Request::KillRun(run)).await)
 }
 
 /// The state of one task of a run.

@@ -11,20 +11,18 @@ use shoal_v1::scaling::{
 
 use super::{Call, Outcome};
 
-impl Call<'_> {
-    pub(super) async fn scaling(&self) -> Outcome {
-        let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| {
-            let seen = Seen::new(&view.state, &sight);
-            let all = view.state.services.definitions.autoscaled();
-            let all = all.filter(|(id, _, _)| seen.service(id));
-            let rows = all.filter_map(|(id, row, _)| describe(view, id, row));
-            AutoscalingList {
-                services: rows.collect(),
-            }
-        })
-        .await
-    }
+pub(super) async fn scaling(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (call.view().await?, call.sight());
+    call.written(view, move |view| {
+        let seen = Seen::new(&view.state, &sight);
+        let all = view.state.services.definitions.autoscaled();
+        let all = all.filter(|(id, _, _)| seen.service(id));
+        let rows = all.filter_map(|(id, row, _)| describe(view, id, row));
+        AutoscalingList {
+            services: rows.collect(),
+        }
+    })
+    .await
 }
 
 /// The autoscaling of a service, if it has any.

@@ -31,46 +31,44 @@ impl Definition<'_> {
     }
 }
 
-impl Call<'_> {
-    pub(super) async fn specs(&self, name: Option<String>) -> Outcome {
-        let paging = Paging::of(self.query)?;
-        let (view, sight) = (self.view().await?, self.sight());
-        if let Some(name) = name.as_deref()
-            && services(&view, &sight, Some(name)).is_empty()
-            && jobs(&view, &sight, Some(name)).is_empty()
-            && lanes(&view, &sight, Some(name)).is_empty()
-        {
-            let error = format!("{} '{name:.200}'", Specs::UNKNOWN);
-            let hint = "`shoal status` lists them";
-            let refusal = reply::problem(StatusCode::NOT_FOUND, error, "", hint);
-            return Err(Box::new(refusal));
-        }
-        self.written(view, move |view| {
-            let name = name.as_deref();
-            let services = services(view, &sight, name).into_iter();
-            let jobs = jobs(view, &sight, name).into_iter();
-            let lanes = lanes(view, &sight, name).into_iter();
-            let all = (services.map(|(id, row)| Definition::Service(id, row)))
-                .chain(jobs.map(|(name, row)| Definition::Job(name, row)))
-                .chain(lanes.map(|(name, record)| Definition::Lane(name, record)));
-            let (page, total) = paging.page(all.filter(|it| paging.matches(&[it.name()])));
-            let mut specs = Specs {
-                total,
-                ..Specs::default()
-            };
-            for definition in page {
-                match definition {
-                    Definition::Service(id, row) => {
-                        specs.add_service(id, &view.state.services.declared(id, row))
-                    }
-                    Definition::Job(name, row) => specs.add_job(name.as_str(), &row.spec),
-                    Definition::Lane(name, record) => specs.add_lane(name, &record.definition),
-                }
-            }
-            specs
-        })
-        .await
+pub(super) async fn specs(call: &Call<'_>, name: Option<String>) -> Outcome {
+    let paging = Paging::of(call.query)?;
+    let (view, sight) = (call.view().await?, call.sight());
+    if let Some(name) = name.as_deref()
+        && services(&view, &sight, Some(name)).is_empty()
+        && jobs(&view, &sight, Some(name)).is_empty()
+        && lanes(&view, &sight, Some(name)).is_empty()
+    {
+        let error = format!("{} '{name:.200}'", Specs::UNKNOWN);
+        let hint = "`shoal status` lists them";
+        let refusal = reply::problem(StatusCode::NOT_FOUND, error, "", hint);
+        return Err(Box::new(refusal));
     }
+    call.written(view, move |view| {
+        let name = name.as_deref();
+        let services = services(view, &sight, name).into_iter();
+        let jobs = jobs(view, &sight, name).into_iter();
+        let lanes = lanes(view, &sight, name).into_iter();
+        let all = (services.map(|(id, row)| Definition::Service(id, row)))
+            .chain(jobs.map(|(name, row)| Definition::Job(name, row)))
+            .chain(lanes.map(|(name, record)| Definition::Lane(name, record)));
+        let (page, total) = paging.page(all.filter(|it| paging.matches(&[it.name()])));
+        let mut specs = Specs {
+            total,
+            ..Specs::default()
+        };
+        for definition in page {
+            match definition {
+                Definition::Service(id, row) => {
+                    specs.add_service(id, &view.state.services.declared(id, row))
+                }
+                Definition::Job(name, row) => specs.add_job(name.as_str(), &row.spec),
+                Definition::Lane(name, record) => specs.add_lane(name, &record.definition),
+            }
+        }
+        specs
+    })
+    .await
 }
 
 /// The visible services that have this name, or are in the group of this name.

@@ -24,68 +24,66 @@ use super::{Call, Outcome, resolve};
 
 type TaskIds = BTreeSet<String>;
 
-impl Call<'_> {
-    pub(super) async fn tasks(&self) -> Outcome {
-        let view = self.view().await?;
-        let filter = block_in_place(|| self.task_filter(&view.state))?;
-        let paging = Paging::of(self.query)?;
-        let searches = self.parameter("q").is_some();
-        let newest_first = match self.parameter("order").as_deref() {
-            None => false,
-            Some("newest") => true,
-            Some(order) => return Err(invalid(order, "an order of tasks", "use `newest`")),
-        };
-        self.written(view, move |view| {
-            let state = &view.state;
-            let mut found = filter.select(state);
-            if searches {
-                found.retain(|task| task.matches(state, &paging));
-            }
-            if newest_first {
-                found.sort_by_cached_key(|task| Reverse(task.age_rank()));
-            }
-            let (page, total) = paging.page(found);
-            let tasks = page.iter().map(|task| task.summary(state)).collect();
-            TaskList { tasks, total }
-        })
-        .await
-    }
-
-    /// The ids of the tasks that `name=` refers to.
-    pub(super) fn named_tasks(
-        &self,
-        state: &State,
-        sight: &Sight,
-    ) -> Result<Option<TaskIds>, Box<Reply>> {
-        let Some(name) = self.parameter("name") else {
-            return Ok(None);
-        };
-        let resolved = resolve::resolve(state, sight, &name)?;
-        let mut ids: TaskIds = resolved.tasks.into_iter().map(|task| task.id).collect();
-        // A waiting task has no row, so only the name has its id.
-        if resolved.kind == Kind::Task {
-            ids.extend(resolved.name.rsplit('/').next().map(str::to_owned));
+pub(super) async fn tasks(call: &Call<'_>) -> Outcome {
+    let view = call.view().await?;
+    let filter = block_in_place(|| task_filter(call, &view.state))?;
+    let paging = Paging::of(call.query)?;
+    let searches = call.parameter("q").is_some();
+    let newest_first = match call.parameter("order").as_deref() {
+        None => false,
+        Some("newest") => true,
+        Some(order) => return Err(invalid(order, "an order of tasks", "use `newest`")),
+    };
+    call.written(view, move |view| {
+        let state = &view.state;
+        let mut found = filter.select(state);
+        if searches {
+            found.retain(|task| task.matches(state, &paging));
         }
-        Ok(Some(ids))
-    }
+        if newest_first {
+            found.sort_by_cached_key(|task| Reverse(task.age_rank()));
+        }
+        let (page, total) = paging.page(found);
+        let tasks = page.iter().map(|task| task.summary(state)).collect();
+        TaskList { tasks, total }
+    })
+    .await
+}
 
-    fn task_filter(&self, state: &State) -> Result<Filter, Box<Reply>> {
-        let (agent, framework) = (self.parameter("agent"), self.parameter("framework"));
-        let sight = self.sight();
-        Ok(Filter {
-            agent: agent.map(|name| agent_named(state, &name)).transpose()?,
-            framework: framework
-                .map(|name| framework_named(state, &sight, &name))
-                .transpose()?,
-            ids: self.named_tasks(state, &sight)?,
-            states: match self.parameter("state") {
-                Some(text) => States::parse(&text)?,
-                None => States::Any,
-            },
-            all: self.parameter("all").is_some_and(|all| all != "false"),
-            sight,
-        })
+/// The ids of the tasks that `name=` refers to.
+pub(super) fn named_tasks(
+    call: &Call<'_>,
+    state: &State,
+    sight: &Sight,
+) -> Result<Option<TaskIds>, Box<Reply>> {
+    let Some(name) = call.parameter("name") else {
+        return Ok(None);
+    };
+    let resolved = resolve::resolve(state, sight, &name)?;
+    let mut ids: TaskIds = resolved.tasks.into_iter().map(|task| task.id).collect();
+    // A waiting task has no row, so only the name has its id.
+    if resolved.kind == Kind::Task {
+        ids.extend(resolved.name.rsplit('/').next().map(str::to_owned));
     }
+    Ok(Some(ids))
+}
+
+fn task_filter(call: &Call<'_>, state: &State) -> Result<Filter, Box<Reply>> {
+    let (agent, framework) = (call.parameter("agent"), call.parameter("framework"));
+    let sight = call.sight();
+    Ok(Filter {
+        agent: agent.map(|name| agent_named(state, &name)).transpose()?,
+        framework: framework
+            .map(|name| framework_named(state, &sight, &name))
+            .transpose()?,
+        ids: named_tasks(call, state, &sight)?,
+        states: match call.parameter("state") {
+            Some(text) => States::parse(&text)?,
+            None => States::Any,
+        },
+        all: call.parameter("all").is_some_and(|all| all != "false"),
+        sight,
+    })
 }
 
 fn invalid(text: &str, what: &str, hint: &str) -> Box<Reply> {

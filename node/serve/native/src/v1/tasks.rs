@@ -13,6 +13,7 @@ use shoal_master::{Answer, Refused, Request, State, jobs_framework, runs_framewo
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::tasks::{KillTask, TaskList, TaskSummary};
 
+use super::inside;
 use super::{Call, Outcome, allowed, done, listing, logs, refusal, runs, task_list, unexpected};
 
 fn bad(error: impl Into<String>, hint: &str) -> Box<Reply> {
@@ -50,174 +51,175 @@ fn running_first(mut rows: Vec<TaskSummary>) -> Vec<TaskSummary> {
     rows
 }
 
-impl Call<'_> {
-    /// The one task that is meant.
-    pub(super) async fn resolve(&self, task: &str, which: Which) -> Result<Meant, Box<Reply>> {
-        let task = TaskId::new(task).map_err(|error| bad(error.to_string(), ""))?;
-        let meant = self.look_up(task.clone(), which).await?;
-        let framework = match &meant {
-            Meant::Task(framework, _) => framework.clone(),
-            Meant::NoTask(_) => runs_framework(),
-        };
-        let prefix = self.caller.prefix();
-        match prefix.is_none_or(|it| it.covers_task(framework.as_str(), task.as_str())) {
-            true => Ok(meant),
-            false => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
+/// The one task that is meant.
+pub(super) async fn resolve(
+    call: &Call<'_>,
+    task: &str,
+    which: Which,
+) -> Result<Meant, Box<Reply>> {
+    let task = TaskId::new(task).map_err(|error| bad(error.to_string(), ""))?;
+    let meant = look_up(call, task.clone(), which).await?;
+    let framework = match &meant {
+        Meant::Task(framework, _) => framework.clone(),
+        Meant::NoTask(_) => runs_framework(),
+    };
+    let prefix = call.caller.prefix();
+    match prefix.is_none_or(|it| it.covers_task(framework.as_str(), task.as_str())) {
+        true => Ok(meant),
+        false => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
+    }
+}
+
+async fn look_up(call: &Call<'_>, task: TaskId, which: Which) -> Result<Meant, Box<Reply>> {
+    let framework = call.parameter("framework");
+    let framework = match framework {
+        Some(text) => Some(FrameworkId::new(&text).map_err(|error| bad(error.to_string(), ""))?),
+        None => None,
+    };
+    if let Some(framework) = framework {
+        return Ok(Meant::Task(framework, task));
+    }
+    let view = call.view().await?;
+    let found = find(&view.state, &call.sight(), &task);
+    let found = match which {
+        Which::Any => found,
+        Which::Running => running_first(found),
+    };
+    match found.as_slice() {
+        // An agent that runs a job by itself tells of its tasks when they are over.
+        [] if view.state.jobs.whereabouts(&task).is_some() => {
+            Ok(Meant::Task(jobs_framework(), task))
+        }
+        [] => match waiting(&view.state, &task) {
+            Some(slot) => Ok(Meant::NoTask(slot)),
+            None => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
+        },
+        [one] => {
+            let framework = FrameworkId::new(&one.framework).expect("a listed id is valid");
+            Ok(Meant::Task(framework, task))
+        }
+        several => {
+            let frameworks: Vec<&str> = several.iter().map(|row| row.framework.as_str()).collect();
+            Err(Box::new(reply::problem(
+                StatusCode::CONFLICT,
+                format!("{} frameworks have a task {task}", several.len()),
+                frameworks.join(", "),
+                "select one as FRAMEWORK/TASK",
+            )))
         }
     }
+}
 
-    async fn look_up(&self, task: TaskId, which: Which) -> Result<Meant, Box<Reply>> {
-        let framework = self.parameter("framework");
-        let framework = match framework {
-            Some(text) => {
-                Some(FrameworkId::new(&text).map_err(|error| bad(error.to_string(), ""))?)
-            }
-            None => None,
-        };
-        if let Some(framework) = framework {
-            return Ok(Meant::Task(framework, task));
-        }
-        let view = self.view().await?;
-        let found = find(&view.state, &self.sight(), &task);
-        let found = match which {
-            Which::Any => found,
-            Which::Running => running_first(found),
-        };
-        match found.as_slice() {
-            // An agent that runs a job by itself tells of its tasks when they are over.
-            [] if view.state.jobs.whereabouts(&task).is_some() => {
-                Ok(Meant::Task(jobs_framework(), task))
-            }
-            [] => match waiting(&view.state, &task) {
-                Some(slot) => Ok(Meant::NoTask(slot)),
-                None => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
-            },
-            [one] => {
-                let framework = FrameworkId::new(&one.framework).expect("a listed id is valid");
-                Ok(Meant::Task(framework, task))
-            }
-            several => {
-                let frameworks: Vec<&str> =
-                    several.iter().map(|row| row.framework.as_str()).collect();
-                Err(Box::new(reply::problem(
-                    StatusCode::CONFLICT,
-                    format!("{} frameworks have a task {task}", several.len()),
-                    frameworks.join(", "),
-                    "select one as FRAMEWORK/TASK",
-                )))
-            }
-        }
+/// Whether a list lets the caller at a task, which is known by its user.
+pub(super) async fn may_touch(
+    call: &Call<'_>,
+    list: List,
+    meant: &Meant,
+) -> Result<(), Box<Reply>> {
+    if !call.api.policy.restricts(call.caller) {
+        return Ok(());
     }
-
-    /// Whether a list lets the caller at a task, which is known by its user.
-    pub(super) async fn may_touch(&self, list: List, meant: &Meant) -> Result<(), Box<Reply>> {
-        if !self.api.policy.restricts(self.caller) {
-            return Ok(());
-        }
-        let view = self.view().await?;
-        let all = Sight::default();
-        let user = match meant {
-            Meant::Task(framework, task) => {
-                let seen = Seen::new(&view.state, &all);
-                let found = seen.assignment(framework, task.as_str());
-                if let Some(found) = found.filter(|_| list == List::RunTasks) {
-                    self.may_manage(found)?;
-                }
-                found.map(user_of)
+    let view = call.view().await?;
+    let all = Sight::default();
+    let user = match meant {
+        Meant::Task(framework, task) => {
+            let seen = Seen::new(&view.state, &all);
+            let found = seen.assignment(framework, task.as_str());
+            if let Some(found) = found.filter(|_| list == List::RunTasks) {
+                may_manage(call, found)?;
             }
-            Meant::NoTask(slot) => runs::user_of(&view.state, slot.run),
-        };
-        self.may(list, user.map_or(Object::Everything, Object::Named))
-    }
-
-    /// Whether the caller's token may kill or enter a task with these privileges and secrets.
-    pub(super) fn may_manage(&self, task: &Assignment) -> Result<(), Box<Reply>> {
-        let workload = Workload::of_task(&task.spec, &task.framework_user);
-        allowed(self.caller.may_run(&workload))
-    }
-
-    pub(super) async fn task(&self, task: &str) -> Outcome {
-        let task = TaskId::new(task).map_err(|error| bad(error.to_string(), ""))?;
-        let view = self.view().await?;
-        let tasks = find(&view.state, &self.sight(), &task);
-        match tasks.len() {
-            0 => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
-            total => Ok(listing(&view, &TaskList { tasks, total })),
+            found.map(user_of)
         }
-    }
+        Meant::NoTask(slot) => runs::user_of(&view.state, slot.run),
+    };
+    call.may(list, user.map_or(Object::Everything, Object::Named))
+}
 
-    pub(super) async fn task_kill(&self, task: &str) -> Outcome {
-        let kill: KillTask = self.json()?;
-        let grace = match kill.grace {
-            Some(seconds) => Some(
-                Duration::try_from_secs_f64(seconds)
-                    .map_err(|_| bad("grace must be a number of seconds", ""))?,
-            ),
-            None => None,
-        };
-        let meant = self.resolve(task, Which::Running).await?;
-        self.may_touch(List::RunTasks, &meant).await?;
-        let request = match meant {
-            Meant::Task(framework, task) => Request::KillTask {
-                framework,
-                task,
-                grace,
-            },
-            Meant::NoTask(WaitingSlot { run, count: 1, .. }) => Request::KillRun(run),
-            Meant::NoTask(WaitingSlot { run, count, .. }) => {
-                return Err(Box::new(reply::problem(
-                    StatusCode::CONFLICT,
-                    format!(
-                        "task {task} is waiting for resources with {count} other tasks of run {run}"
-                    ),
-                    "",
-                    format!("kill the whole run: POST /shoal/v1/runs/{run}/kill"),
-                )));
-            }
-        };
-        done(&self.master.ask(request).await)
-    }
+/// Whether the caller's token may kill or enter a task with these privileges and secrets.
+pub(super) fn may_manage(call: &Call<'_>, task: &Assignment) -> Result<(), Box<Reply>> {
+    let workload = Workload::of_task(&task.spec, &task.framework_user);
+    allowed(call.caller.may_run(&workload))
+}
 
-    pub(super) async fn task_logs(&self, task: &str) -> Outcome {
-        let logs::Query {
-            file,
-            mut offset,
-            length,
-            since,
-            times,
-        } = logs::Query::parse(self.query)?;
-        if times {
-            return self.log_times(task, &file, offset).await;
-        }
-        let meant = self.resolve(task, Which::Any).await?;
-        self.may_touch(List::AccessSandboxes, &meant).await?;
-        let (framework, id) = match meant {
-            Meant::Task(framework, task) => (framework, task),
-            Meant::NoTask(slot) => return logs::respond(Ok(logs::nothing(slot.ended))),
-        };
-        if let Some(seconds) = since {
-            let (_, task) = self
-                .launched(task, Which::Any, List::AccessSandboxes)
-                .await?;
-            offset = self.offset_of(&task, &file, seconds).await?;
-        }
-        let request = Request::ReadFile {
+pub(super) async fn task(call: &Call<'_>, task: &str) -> Outcome {
+    let task = TaskId::new(task).map_err(|error| bad(error.to_string(), ""))?;
+    let view = call.view().await?;
+    let tasks = find(&view.state, &call.sight(), &task);
+    match tasks.len() {
+        0 => Err(Box::new(refusal(&Refused::NoSuchTask(task)))),
+        total => Ok(listing(&view, &TaskList { tasks, total })),
+    }
+}
+
+pub(super) async fn task_kill(call: &Call<'_>, task: &str) -> Outcome {
+    let kill: KillTask = call.json()?;
+    let grace = match kill.grace {
+        Some(seconds) => Some(
+            Duration::try_from_secs_f64(seconds)
+                .map_err(|_| bad("grace must be a number of seconds", ""))?,
+        ),
+        None => None,
+    };
+    let meant = resolve(call, task, Which::Running).await?;
+    may_touch(call, List::RunTasks, &meant).await?;
+    let request = match meant {
+        Meant::Task(framework, task) => Request::KillTask {
             framework,
-            task: id,
-            file: Arc::from(file),
-            offset,
-            length,
-        };
-        match self.master.ask(request).await {
-            Answer::File(piece) => logs::respond(piece),
-            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
-            Answer::Done
-            | Answer::State(_)
-            | Answer::RunCreated(_)
-            | Answer::Deployed(_)
-            | Answer::Batch(_)
-            | Answer::Explained(_) => Err(Box::new(unexpected())),
+            task,
+            grace,
+        },
+        Meant::NoTask(WaitingSlot { run, count: 1, .. }) => Request::KillRun(run),
+        Meant::NoTask(WaitingSlot { run, count, .. }) => {
+            return Err(Box::new(reply::problem(
+                StatusCode::CONFLICT,
+                format!(
+                    "task {task} is waiting for resources with {count} other tasks of run {run}"
+                ),
+                "",
+                format!("kill the whole run: POST /shoal/v1/runs/{run}/kill"),
+            )));
         }
+    };
+    done(&call.master.ask(request).await)
+}
+
+pub(super) async fn task_logs(call: &Call<'_>, task: &str) -> Outcome {
+    let logs::Query {
+        file,
+        mut offset,
+        length,
+        since,
+        times,
+    } = logs::Query::parse(call.query)?;
+    if times {
+        return inside::log_times(call, task, &file, offset).await;
+    }
+    let meant = resolve(call, task, Which::Any).await?;
+    may_touch(call, List::AccessSandboxes, &meant).await?;
+    let (framework, id) = match meant {
+        Meant::Task(framework, task) => (framework, task),
+        Meant::NoTask(slot) => return logs::respond(Ok(logs::nothing(slot.ended))),
+    };
+    if let Some(seconds) = since {
+        let (_, task) = inside::launched(call, task, Which::Any, List::AccessSandboxes).await?;
+        offset = inside::offset_of(call, &task, &file, seconds).await?;
+    }
+    let request = Request::ReadFile {
+        framework,
+        task: id,
+        file: Arc::from(file),
+        offset,
+        length,
+    };
+    match call.master.ask(request).await {
+        Answer::File(piece) => logs::respond(piece),
+        Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
+        Answer::Done
+        | Answer::State(_)
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::Batch(_)
+        | Answer::Explained(_) => Err(Box::new(unexpected())),
     }
 }
 

@@ -49,43 +49,41 @@ impl Found<'_> {
     }
 }
 
-impl Call<'_> {
-    pub(super) async fn timeline(&self, name: &str) -> Outcome {
-        let task = TaskId::new(name).map_err(|error| {
-            let error = error.to_string();
-            Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
-        })?;
-        let view = self.view().await?;
-        // Both look at everything that is kept, which is for no thread that others wait for.
-        let (board, named) = (Arc::clone(&self.api.board), self.parameter("framework"));
-        let (state, wanted, sight) = (Arc::clone(&view.state), task.clone(), self.sight());
-        let looked = tokio::task::spawn_blocking(move || {
-            let oldest = board.events().oldest();
-            let kept = board.events().read(oldest, usize::MAX).unwrap_or_default();
-            let framework = match named {
-                Some(name) => super::names::framework_named(&state, &sight, &name),
-                None => whose(&state, &kept, &wanted),
-            }?;
-            match is_seen(&Seen::new(&state, &sight), &framework, &wanted) {
-                true => Ok((framework, kept, oldest)),
-                false => Err(Box::new(refusal(&Refused::NoSuchTask(wanted)))),
-            }
-        });
-        let (framework, kept, oldest) = looked.await.map_err(|_| super::busy())??;
-        let write = move |view: &View| {
-            let found = find(&view.state, &framework, &task);
-            let story = Story {
-                state: &view.state,
-                framework,
-                task,
-                found,
-                kept: &kept,
-                oldest,
-            };
-            story.document()
+pub(super) async fn timeline(call: &Call<'_>, name: &str) -> Outcome {
+    let task = TaskId::new(name).map_err(|error| {
+        let error = error.to_string();
+        Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
+    })?;
+    let view = call.view().await?;
+    // Both look at everything that is kept, which is for no thread that others wait for.
+    let (board, named) = (Arc::clone(&call.api.board), call.parameter("framework"));
+    let (state, wanted, sight) = (Arc::clone(&view.state), task.clone(), call.sight());
+    let looked = tokio::task::spawn_blocking(move || {
+        let oldest = board.events().oldest();
+        let kept = board.events().read(oldest, usize::MAX).unwrap_or_default();
+        let framework = match named {
+            Some(name) => super::names::framework_named(&state, &sight, &name),
+            None => whose(&state, &kept, &wanted),
+        }?;
+        match is_seen(&Seen::new(&state, &sight), &framework, &wanted) {
+            true => Ok((framework, kept, oldest)),
+            false => Err(Box::new(refusal(&Refused::NoSuchTask(wanted)))),
+        }
+    });
+    let (framework, kept, oldest) = looked.await.map_err(|_| super::busy())??;
+    let write = move |view: &View| {
+        let found = find(&view.state, &framework, &task);
+        let story = Story {
+            state: &view.state,
+            framework,
+            task,
+            found,
+            kept: &kept,
+            oldest,
         };
-        self.written(view, write).await
-    }
+        story.document()
+    };
+    call.written(view, write).await
 }
 
 /// Whether the caller sees a task, or the slot of a run that has none.

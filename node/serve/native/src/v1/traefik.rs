@@ -17,17 +17,15 @@ const PATH_PRIORITY: u32 = 1_000_000;
 /// The highest priority of a wildcard. The rule of any name that it matches is longer, and so ranks above it.
 const WILDCARD_PRIORITY: u32 = 12;
 
-impl Call<'_> {
-    pub(super) async fn traefik(&self) -> Outcome {
-        let (sight, cert_resolver) = (self.sight(), self.parameter("cert_resolver"));
-        self.written(self.view().await?, move |view| {
-            let mut endpoints = Deriver::external().endpoints(&view.state);
-            endpoints.retain(|endpoint| endpoint.site.is_none());
-            let is_visible = |endpoint: &Endpoint| is_visible(&view.state, &sight, endpoint);
-            configuration(&endpoints, is_visible, &Tls { cert_resolver })
-        })
-        .await
-    }
+pub(super) async fn traefik(call: &Call<'_>) -> Outcome {
+    let (sight, cert_resolver) = (call.sight(), call.parameter("cert_resolver"));
+    call.written(call.view().await?, move |view| {
+        let mut endpoints = Deriver::external().endpoints(&view.state);
+        endpoints.retain(|endpoint| endpoint.site.is_none());
+        let is_visible = |endpoint: &Endpoint| is_visible(&view.state, &sight, endpoint);
+        configuration(&endpoints, is_visible, &Tls { cert_resolver })
+    })
+    .await
 }
 
 /// A host name with its path belongs to the first endpoint that has it, whether or not the caller can see that one.

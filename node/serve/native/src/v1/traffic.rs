@@ -16,42 +16,41 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::copy::Copier;
+use super::rollouts;
 use super::updates::samples_of;
 use super::{Call, Outcome, busy, listing};
 use crate::limits::{TRAFFIC_REQUESTS, TRAFFIC_WAIT};
 
-impl Call<'_> {
-    pub(super) async fn traffic(&self, name: &str) -> Outcome {
-        static SLOTS: Semaphore = Semaphore::const_new(TRAFFIC_REQUESTS);
-        let view = self.view().await?;
-        let (id, row) = self.visible_service(&view, name)?;
-        let agents = IngressAgents::of(&view.state, &row.spec);
-        let copier = Copier {
-            tunnels: self.api.tunnels.clone(),
-            master: self.master.clone(),
-        };
-        let _slot = timeout(TRAFFIC_WAIT, SLOTS.acquire())
-            .await
-            .map_err(|_| busy())?;
-        let (readings, digests) = read(&agents, &copier, &id).await;
-        let mut traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
-        let endpoints = Deriver::default().endpoints_of(&view.state, &id, row);
-        let routes = Vec::from_iter(endpoints.iter().flat_map(Endpoint::http_routes));
-        let wanted = protection::digests(&routes).remove(id.as_str());
-        traffic.outdated_agents = outdated(&agents, &digests, wanted);
-        if let Some(limit) = Decoded::of(&row.spec).max_error_rate() {
-            let all = view.state.services.instances_of(row.number);
-            let new = all.filter(|(_, it)| it.configured == row.goal.configured);
-            let new = BTreeSet::from_iter(new.map(|(id, _)| id));
-            let (mut requests, mut errors) = (0_u64, 0_u64);
-            for sample in samples_of(&view.state, &id, row, &new, &readings) {
-                requests = requests.saturating_add(sample.requests);
-                errors = errors.saturating_add(sample.errors);
-            }
-            traffic.unconfirmed = unconfirmed(&traffic, (requests, errors), limit.0);
+pub(super) async fn traffic(call: &Call<'_>, name: &str) -> Outcome {
+    static SLOTS: Semaphore = Semaphore::const_new(TRAFFIC_REQUESTS);
+    let view = call.view().await?;
+    let (id, row) = rollouts::visible_service(call, &view, name)?;
+    let agents = IngressAgents::of(&view.state, &row.spec);
+    let copier = Copier {
+        tunnels: call.api.tunnels.clone(),
+        master: call.master.clone(),
+    };
+    let _slot = timeout(TRAFFIC_WAIT, SLOTS.acquire())
+        .await
+        .map_err(|_| busy())?;
+    let (readings, digests) = read(&agents, &copier, &id).await;
+    let mut traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
+    let endpoints = Deriver::default().endpoints_of(&view.state, &id, row);
+    let routes = Vec::from_iter(endpoints.iter().flat_map(Endpoint::http_routes));
+    let wanted = protection::digests(&routes).remove(id.as_str());
+    traffic.outdated_agents = outdated(&agents, &digests, wanted);
+    if let Some(limit) = Decoded::of(&row.spec).max_error_rate() {
+        let all = view.state.services.instances_of(row.number);
+        let new = all.filter(|(_, it)| it.configured == row.goal.configured);
+        let new = BTreeSet::from_iter(new.map(|(id, _)| id));
+        let (mut requests, mut errors) = (0_u64, 0_u64);
+        for sample in samples_of(&view.state, &id, row, &new, &readings) {
+            requests = requests.saturating_add(sample.requests);
+            errors = errors.saturating_add(sample.errors);
         }
-        Ok(listing(&view, &traffic))
+        traffic.unconfirmed = unconfirmed(&traffic, (requests, errors), limit.0);
     }
+    Ok(listing(&view, &traffic))
 }
 
 /// The readings of the agents that answer in time and have a route to the service, and their digests of its access control.

@@ -13,42 +13,39 @@ use shoal_master::{Request, State, View};
 use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, UpgradeStatus};
 use shoal_v1::warning::{Code, Kind, Warning};
 
+use super::quorum;
 use super::{Call, Outcome, listing};
 
-impl Call<'_> {
-    pub(super) async fn upgrade_status(&self) -> Outcome {
-        Ok(self.status_reply(&self.view().await?))
-    }
+pub(super) async fn upgrade_status(call: &Call<'_>) -> Outcome {
+    Ok(status_reply(call, &call.view().await?))
+}
 
-    pub(super) async fn finalize_upgrade(&self) -> Outcome {
-        // Checked here too, because a leader of release 0.1 does not have this route.
-        let view = self.ask_for_view(Request::Read).await?;
-        let before = status(&view, &self.api.board.members());
-        if let Some(why) = before.refusal() {
-            let hint = before.next_step().unwrap_or_default();
-            return Err(Box::new(reply::problem(
-                StatusCode::CONFLICT,
-                why,
-                "",
-                hint,
-            )));
-        }
-        if before.is_finalized() {
-            return Ok(self.status_reply(&view));
-        }
-        let reply = self
-            .as_leader(FINALIZE_PATH, Request::FinalizeUpgrade)
-            .await?;
-        if !reply.status().is_success() {
-            return Ok(reply);
-        }
-        Ok(self.status_reply(&self.ask_for_view(Request::Read).await?))
+pub(super) async fn finalize_upgrade(call: &Call<'_>) -> Outcome {
+    // Checked here too, because a leader of release 0.1 does not have this route.
+    let view = call.ask_for_view(Request::Read).await?;
+    let before = status(&view, &call.api.board.members());
+    if let Some(why) = before.refusal() {
+        let hint = before.next_step().unwrap_or_default();
+        return Err(Box::new(reply::problem(
+            StatusCode::CONFLICT,
+            why,
+            "",
+            hint,
+        )));
     }
+    if before.is_finalized() {
+        return Ok(status_reply(call, &view));
+    }
+    let reply = quorum::as_leader(call, FINALIZE_PATH, Request::FinalizeUpgrade).await?;
+    if !reply.status().is_success() {
+        return Ok(reply);
+    }
+    Ok(status_reply(call, &call.ask_for_view(Request::Read).await?))
+}
 
-    fn status_reply(&self, view: &View) -> Reply {
-        let document = serde_json::to_value(status(view, &self.api.board.members()));
-        listing(view, &document.expect("a status is plain data"))
-    }
+fn status_reply(call: &Call<'_>, view: &View) -> Reply {
+    let document = serde_json::to_value(status(view, &call.api.board.members()));
+    listing(view, &document.expect("a status is plain data"))
 }
 
 fn status(view: &View, members: &[Member]) -> UpgradeStatus {

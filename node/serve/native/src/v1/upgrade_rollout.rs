@@ -62,44 +62,42 @@ fn keys(api: &Api) -> Result<&[String], Box<Reply>> {
     }
 }
 
-impl Call<'_> {
-    pub(super) async fn apply_upgrade(&self) -> Outcome {
-        let request: UpgradeRequest = self.json()?;
-        let claims = validate(&request, keys(self.api)?).map_err(invalid)?;
-        shoal_auth::audit::request::name_object(&claims[0].version);
-        let view = self.ask_for_view(Request::Read).await?;
-        if !view.state.level().supports(Feature::BinaryUpgrades) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::BinaryUpgrades.level(),
-            ))));
-        }
-        let nodes = Node::all(&view, clock::calendar());
-        check_fleet(&request, &claims[0].version, &nodes)?;
-        let version = claims[0].version.clone();
-        let accepted = reply::json(StatusCode::OK, &AcceptedUpgrade { version });
-        if request.dry_run {
-            return Ok(accepted);
-        }
-        let (master, store) = (self.master.clone(), Store::of(&self.api.facts.data));
-        patiently(async move {
-            let binaries = verify_uploads(&store, &request, claims).await?;
-            let upgrade = plan(request, binaries, &view, &nodes)?;
-            change_upgrade(&master, |_| Some(upgrade.clone())).await?;
-            Ok(accepted)
-        })
-        .await
+pub(super) async fn apply_upgrade(call: &Call<'_>) -> Outcome {
+    let request: UpgradeRequest = call.json()?;
+    let claims = validate(&request, keys(call.api)?).map_err(invalid)?;
+    shoal_auth::audit::request::name_object(&claims[0].version);
+    let view = call.ask_for_view(Request::Read).await?;
+    if !view.state.level().supports(Feature::BinaryUpgrades) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(
+            Feature::BinaryUpgrades.level(),
+        ))));
     }
+    let nodes = Node::all(&view, clock::calendar());
+    check_fleet(&request, &claims[0].version, &nodes)?;
+    let version = claims[0].version.clone();
+    let accepted = reply::json(StatusCode::OK, &AcceptedUpgrade { version });
+    if request.dry_run {
+        return Ok(accepted);
+    }
+    let (master, store) = (call.master.clone(), Store::of(&call.api.facts.data));
+    patiently(async move {
+        let binaries = verify_uploads(&store, &request, claims).await?;
+        let upgrade = plan(request, binaries, &view, &nodes)?;
+        change_upgrade(&master, |_| Some(upgrade.clone())).await?;
+        Ok(accepted)
+    })
+    .await
+}
 
-    pub(super) async fn cancel_upgrade(&self) -> Outcome {
-        let cancelled = || Some("an operator cancelled it".to_owned());
-        change_upgrade(self.master, |old| {
-            Some(Upgrade {
-                cancelled: cancelled(),
-                ..old?
-            })
+pub(super) async fn cancel_upgrade(call: &Call<'_>) -> Outcome {
+    let cancelled = || Some("an operator cancelled it".to_owned());
+    change_upgrade(call.master, |old| {
+        Some(Upgrade {
+            cancelled: cancelled(),
+            ..old?
         })
-        .await
-    }
+    })
+    .await
 }
 
 fn plan(

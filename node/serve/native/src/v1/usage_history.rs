@@ -19,93 +19,92 @@ use tokio::time::timeout;
 
 use super::inside::{away, parsed, question};
 use super::names::agent_named;
+use super::rollouts;
 use super::{Call, Outcome, listing};
 use crate::limits;
 
-impl Call<'_> {
-    pub(super) async fn agent_history(&self, name: &str) -> Outcome {
-        let window = usage::window(self.query)?;
-        let view = self.view().await?;
-        let agent = agent_named(&view.state, name)?;
-        if let Some(gap) = gap_of(&view.state, agent) {
-            return Err(refusal(gap, name));
-        }
-        let mut history: AgentHistory = self.ask_history(agent, name, window.parameters()).await?;
-        let sight = self.sight();
-        let seen = Seen::new(&view.state, &sight);
-        let sees_usage = |id: &ServiceId| match view.state.services.service(id) {
-            Some(row) => (row.spec.users())
-                .all(|user| sight.sees(List::ViewContainers, user.unwrap_or_default())),
-            None => sight.sees_all(List::ViewContainers),
-        };
-        history.services.retain(|it| {
-            ServiceId::new(&it.service).is_ok_and(|id| seen.service(&id) && sees_usage(&id))
-        });
-        Ok(listing(&view, &history))
+pub(super) async fn agent_history(call: &Call<'_>, name: &str) -> Outcome {
+    let window = usage::window(call.query)?;
+    let view = call.view().await?;
+    let agent = agent_named(&view.state, name)?;
+    if let Some(gap) = gap_of(&view.state, agent) {
+        return Err(refusal(gap, name));
     }
+    let mut history: AgentHistory = ask_history(call, agent, name, window.parameters()).await?;
+    let sight = call.sight();
+    let seen = Seen::new(&view.state, &sight);
+    let sees_usage = |id: &ServiceId| match view.state.services.service(id) {
+        Some(row) => (row.spec.users())
+            .all(|user| sight.sees(List::ViewContainers, user.unwrap_or_default())),
+        None => sight.sees_all(List::ViewContainers),
+    };
+    history.services.retain(|it| {
+        ServiceId::new(&it.service).is_ok_and(|id| seen.service(&id) && sees_usage(&id))
+    });
+    Ok(listing(&view, &history))
+}
 
-    pub(super) async fn service_history(&self, name: &str) -> Outcome {
-        let window = usage::window(self.query)?;
-        let view = self.view().await?;
-        let (id, row) = self.visible_service(&view, name)?;
-        for user in row.spec.users() {
-            self.may(
-                List::ViewContainers,
-                Object::Named(user.unwrap_or_default()),
-            )?;
-        }
-        let state = &view.state;
-        let (known, others) = block_in_place(|| agents_of(state, &id, row));
-        let query = format!("{}&service={}", window.parameters(), encode(id.as_str()));
-        let (mut asked, mut gaps) = (JoinSet::new(), Vec::new());
-        for agent in known.iter().chain(&others).copied() {
-            let is_crowded = asked.len() == limits::USAGE_AGENTS;
-            match gap_of(state, agent).or(is_crowded.then_some(HistoryGap::Skipped)) {
-                Some(gap) => gaps.push((agent, gap)),
-                None => {
-                    let part = self.ask_history::<ServiceHistory>(agent, "", query.clone());
-                    asked.spawn(async move { (agent, part.await.ok()) });
-                }
+pub(super) async fn service_history(call: &Call<'_>, name: &str) -> Outcome {
+    let window = usage::window(call.query)?;
+    let view = call.view().await?;
+    let (id, row) = rollouts::visible_service(call, &view, name)?;
+    for user in row.spec.users() {
+        call.may(
+            List::ViewContainers,
+            Object::Named(user.unwrap_or_default()),
+        )?;
+    }
+    let state = &view.state;
+    let (known, others) = block_in_place(|| agents_of(state, &id, row));
+    let query = format!("{}&service={}", window.parameters(), encode(id.as_str()));
+    let (mut asked, mut gaps) = (JoinSet::new(), Vec::new());
+    for agent in known.iter().chain(&others).copied() {
+        let is_crowded = asked.len() == limits::USAGE_AGENTS;
+        match gap_of(state, agent).or(is_crowded.then_some(HistoryGap::Skipped)) {
+            Some(gap) => gaps.push((agent, gap)),
+            None => {
+                let part = ask_history::<ServiceHistory>(call, agent, "", query.clone());
+                asked.spawn(async move { (agent, part.await.ok()) });
             }
         }
-        let name_of = |agent: AgentId| {
-            let row = state.offers.agent(agent);
-            row.map_or_else(|| agent.to_string(), |it| it.info.name.to_string())
-        };
-        let mut history = window.empty(id.as_str());
-        for (agent, part) in asked.join_all().await {
-            match part {
-                Some(part) => usage::add_agent(&mut history, &name_of(agent), &part),
-                None => gaps.push((agent, HistoryGap::Unreachable)),
-            }
-        }
-        // The caller may not be allowed to learn of the other agents.
-        for (agent, reason) in gaps.into_iter().filter(|(it, _)| known.contains(it)) {
-            let agent = name_of(agent);
-            history.missing.push(MissingHistory { agent, reason });
-        }
-        history.missing.sort();
-        Ok(listing(&view, &history))
     }
-
-    /// `name` is for the error.
-    fn ask_history<T: DeserializeOwned>(
-        &self,
-        agent: AgentId,
-        name: &str,
-        query: String,
-    ) -> impl Future<Output = Result<T, Box<Reply>>> + use<T> {
-        let (api, master, name) = (Arc::clone(self.api), self.master.clone(), name.to_owned());
-        let mut request = question(TUNNEL_PATH, &[]);
-        *request.uri_mut() = (format!("{TUNNEL_PATH}?{query}").parse()).expect("it is encoded");
-        let asking = async move {
-            let response = api.tunnels.ask(&master, agent, request).await;
-            parsed(response.map_err(|error| away(&error))?).await
-        };
-        async move {
-            let answer = timeout(limits::USAGE_HISTORY_READ, asking).await;
-            answer.unwrap_or_else(|_| Err(refusal(HistoryGap::Unreachable, &name)))
+    let name_of = |agent: AgentId| {
+        let row = state.offers.agent(agent);
+        row.map_or_else(|| agent.to_string(), |it| it.info.name.to_string())
+    };
+    let mut history = window.empty(id.as_str());
+    for (agent, part) in asked.join_all().await {
+        match part {
+            Some(part) => usage::add_agent(&mut history, &name_of(agent), &part),
+            None => gaps.push((agent, HistoryGap::Unreachable)),
         }
+    }
+    // The caller may not be allowed to learn of the other agents.
+    for (agent, reason) in gaps.into_iter().filter(|(it, _)| known.contains(it)) {
+        let agent = name_of(agent);
+        history.missing.push(MissingHistory { agent, reason });
+    }
+    history.missing.sort();
+    Ok(listing(&view, &history))
+}
+
+/// `name` is for the error.
+fn ask_history<T: DeserializeOwned>(
+    call: &Call<'_>,
+    agent: AgentId,
+    name: &str,
+    query: String,
+) -> impl Future<Output = Result<T, Box<Reply>>> + use<T> {
+    let (api, master, name) = (Arc::clone(call.api), call.master.clone(), name.to_owned());
+    let mut request = question(TUNNEL_PATH, &[]);
+    *request.uri_mut() = (format!("{TUNNEL_PATH}?{query}").parse()).expect("it is encoded");
+    let asking = async move {
+        let response = api.tunnels.ask(&master, agent, request).await;
+        parsed(response.map_err(|error| away(&error))?).await
+    };
+    async move {
+        let answer = timeout(limits::USAGE_HISTORY_READ, asking).await;
+        answer.unwrap_or_else(|_| Err(refusal(HistoryGap::Unreachable, &name)))
     }
 }
 

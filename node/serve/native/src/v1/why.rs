@@ -17,46 +17,44 @@ use super::status::of_ledger;
 use super::tasks::slot_named;
 use super::{Call, Outcome, allowed, listing, refusal, unexpected, why_service};
 
-impl Call<'_> {
-    pub(super) async fn why(&self, name: &str) -> Outcome {
-        let view = self.view().await?;
-        let state = &view.state;
-        let sight = self.sight();
-        let seen = Seen::new(state, &sight);
-        let inspector = of_ledger(&view, &sight);
-        if let Some(service) = why_service::diagnose(&view, &seen, &inspector, name) {
-            return Ok(listing(&view, &service));
-        }
-        let task = waiting(state, &seen, &inspector, name);
-        let framework = match &task {
-            Some(_) => Ok(runs_framework()),
-            None => framework_named(state, &sight, name),
-        };
-        let framework = match (framework, inspector.job(name)) {
-            (Ok(framework), _) => framework,
-            (Err(_), Some(job)) => return Ok(listing(&view, &job)),
-            (Err(refusal), None) => return Err(placed(state, &seen, name, refusal)),
-        };
-        let action = "explain a framework";
-        allowed(self.caller.check_prefix(action, |_| task.is_some()))?;
-        let explained = self.explanation(framework.clone()).await?;
-        Ok(listing(
-            &view,
-            &describe(state, &framework, &explained, task),
-        ))
+pub(super) async fn why(call: &Call<'_>, name: &str) -> Outcome {
+    let view = call.view().await?;
+    let state = &view.state;
+    let sight = call.sight();
+    let seen = Seen::new(state, &sight);
+    let inspector = of_ledger(&view, &sight);
+    if let Some(service) = why_service::diagnose(&view, &seen, &inspector, name) {
+        return Ok(listing(&view, &service));
     }
+    let task = waiting(state, &seen, &inspector, name);
+    let framework = match &task {
+        Some(_) => Ok(runs_framework()),
+        None => framework_named(state, &sight, name),
+    };
+    let framework = match (framework, inspector.job(name)) {
+        (Ok(framework), _) => framework,
+        (Err(_), Some(job)) => return Ok(listing(&view, &job)),
+        (Err(refusal), None) => return Err(placed(state, &seen, name, refusal)),
+    };
+    let action = "explain a framework";
+    allowed(call.caller.check_prefix(action, |_| task.is_some()))?;
+    let explained = explanation(call, framework.clone()).await?;
+    Ok(listing(
+        &view,
+        &describe(state, &framework, &explained, task),
+    ))
+}
 
-    async fn explanation(&self, framework: FrameworkId) -> Result<Explanation, Box<Reply>> {
-        match self.master.ask(Request::Explain(framework)).await {
-            Answer::Explained(explained) => Ok(*explained),
-            Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
-            Answer::Done
-            | Answer::State(_)
-            | Answer::RunCreated(_)
-            | Answer::Deployed(_)
-            | Answer::Batch(_)
-            | Answer::File(_) => Err(Box::new(unexpected())),
-        }
+async fn explanation(call: &Call<'_>, framework: FrameworkId) -> Result<Explanation, Box<Reply>> {
+    match call.master.ask(Request::Explain(framework)).await {
+        Answer::Explained(explained) => Ok(*explained),
+        Answer::Refused(refused) => Err(Box::new(refusal(&refused))),
+        Answer::Done
+        | Answer::State(_)
+        | Answer::RunCreated(_)
+        | Answer::Deployed(_)
+        | Answer::Batch(_)
+        | Answer::File(_) => Err(Box::new(unexpected())),
     }
 }
 

@@ -21,6 +21,9 @@ use shoal_v1::named_volumes::NamedVolume;
 use super::draft::{Deployment, Planner};
 use super::refusal::Refusal;
 use crate::v1::Call;
+use crate::v1::security::secrets;
+use crate::v1::trash::named;
+use crate::v1::volume_data::sync;
 
 /// Definitions that the caller may write, as a stage of an operation.
 #[derive(Debug)]
@@ -106,7 +109,7 @@ impl Planner {
         for (name, value) in secrets {
             let mut own = Transaction::new(&records);
             let (stored, replaced) = self.as_call(master, |call| {
-                call.write_secret(state, &records, (name, value), &mut own)
+                secrets::write_secret(call, state, &records, (name, value), &mut own)
             })?;
             stage.write(&state.records, &own);
             stage
@@ -123,7 +126,9 @@ impl Planner {
 
     /// The named volumes that the caller can see.
     pub fn named_volumes(&self, master: &Mailbox) -> Vec<NamedVolume> {
-        self.as_call(master, |call| call.named_volumes(&self.view).named_volumes)
+        self.as_call(master, |call| {
+            named::named_volumes(call, &self.view).named_volumes
+        })
     }
 
     /// Checks that the caller may move a named volume to the trash.
@@ -131,7 +136,9 @@ impl Planner {
     /// # Errors
     /// 403 or 404.
     pub fn may_remove_volume(&self, master: &Mailbox, name: &str) -> Result<(), Box<Reply>> {
-        self.as_call(master, |call| call.own_named(&self.view, name).map(drop))
+        self.as_call(master, |call| {
+            named::own_named(call, &self.view, name).map(drop)
+        })
     }
 
     /// Checks that the caller may write this generation of a volume's files now.
@@ -145,8 +152,7 @@ impl Planner {
         generation: u64,
     ) -> Result<(), Box<Reply>> {
         self.as_call(master, |call| {
-            call.may_write_files(&self.view.state, name, Some(generation))
-                .map(drop)
+            sync::may_write_files(call, &self.view.state, name, Some(generation)).map(drop)
         })
     }
 

@@ -63,107 +63,105 @@ fn after(seen: &str) -> Option<Position> {
     })
 }
 
-impl Call<'_> {
-    pub(super) async fn events(&self) -> Outcome {
-        let from = self.where_from()?;
-        let filter = self.event_filter().await?;
-        let follow = match self.parameter("follow").as_deref() {
-            None | Some("true" | "") => true,
-            Some("false") => false,
-            Some(other) => {
-                let error = format!("follow must be true or false, not '{other}'");
-                return Err(bad(
-                    error,
-                    "true keeps the stream open; false ends it after the retained events",
-                ));
-            }
-        };
-        let ring = self.api.board.events();
-        let news = ring.listen();
-        // What is asked for may be on its way here; what no ledger has is refused.
-        let ahead = matches!(from, From::At(at) if at.index > ring.end().index);
-        let until = if ahead || !follow {
-            let index = self.view().await?.index;
-            if let From::At(at) = from
-                && at.index.0 > index.0 + 1
-            {
-                return Err(beyond(at, index));
-            }
-            (!follow).then(|| start_of(Index(index.0 + 1)))
-        } else {
-            None
-        };
-        let from = match from {
-            From::Oldest => ring.oldest(),
-            From::Now => ring.end(),
-            From::At(at) => at,
-        };
-        ring.read(from, 0).map_err(|gone| {
-            self.api.followers.gap(Kind::Ledger);
-            gone_reply(from, gone)
-        })?;
-        let (reader, reply) = Reader::sit(&self.api.event_clients, news).ok_or_else(full)?;
-        let pump = Pump {
-            board: Arc::clone(&self.api.board),
-            filter,
-            at: from,
-            until,
-            reader,
-            eyes: Some((self.sight(), self.master.clone())).filter(|(sight, _)| sight.is_limited()),
-        };
-        tokio::spawn(pump.run(self.api.followers.begin(Kind::Ledger)));
-        Ok(reply)
-    }
-
-    fn where_from(&self) -> Result<From, Box<Reply>> {
-        let seen = self.headers.get(&LAST_EVENT_ID);
-        if let Some(seen) = seen.filter(|seen| !seen.is_empty()) {
-            let text = seen.to_str().unwrap_or("?");
-            return after(text).map(From::At).ok_or_else(|| {
-                let error = format!("Last-Event-ID '{text}' is not a valid position");
-                bad(error, "send the id of the last event that was received")
-            });
+pub(super) async fn events(call: &Call<'_>) -> Outcome {
+    let from = where_from(call)?;
+    let filter = event_filter(call).await?;
+    let follow = match call.parameter("follow").as_deref() {
+        None | Some("true" | "") => true,
+        Some("false") => false,
+        Some(other) => {
+            let error = format!("follow must be true or false, not '{other}'");
+            return Err(bad(
+                error,
+                "true keeps the stream open; false ends it after the retained events",
+            ));
         }
-        match self.parameter("from").as_deref() {
-            None | Some("now") => Ok(From::Now),
-            Some("oldest") => Ok(From::Oldest),
-            Some(text) => number(text).map(From::At).ok_or_else(|| {
-                let error = format!("from '{text}' is not a valid position");
-                bad(error, "use INDEX, INDEX.NUMBER, oldest or now")
-            }),
-        }
-    }
-
-    async fn event_filter(&self) -> Result<Filter, Box<Reply>> {
-        let kinds = self.parameter("type").unwrap_or_default();
-        let sight = self.sight();
-        let mut filter = Filter {
-            kinds: Filter::kinds(&kinds).map_err(|word| {
-                let kinds = shoal_master::EventKind::NAMES.join(", ");
-                bad(format!("'{word}' is not an event type"), &kinds)
-            })?,
-            task: self.parameter("task"),
-            agent: None,
-            framework: None,
-        };
-        if let Some(task) = &filter.task
-            && let Some((framework, task)) = task.clone().split_once('/')
+    };
+    let ring = call.api.board.events();
+    let news = ring.listen();
+    // What is asked for may be on its way here; what no ledger has is refused.
+    let ahead = matches!(from, From::At(at) if at.index > ring.end().index);
+    let until = if ahead || !follow {
+        let index = call.view().await?.index;
+        if let From::At(at) = from
+            && at.index.0 > index.0 + 1
         {
-            filter.framework = Some(framework_named(
-                &self.stale().await?.state,
-                &sight,
-                framework,
-            )?);
-            filter.task = Some(task.to_owned());
+            return Err(beyond(at, index));
         }
-        if let Some(name) = self.parameter("agent") {
-            filter.agent = Some(agent_named(&self.stale().await?.state, &name)?);
-        }
-        if let Some(name) = self.parameter("framework") {
-            filter.framework = Some(framework_named(&self.stale().await?.state, &sight, &name)?);
-        }
-        Ok(filter)
+        (!follow).then(|| start_of(Index(index.0 + 1)))
+    } else {
+        None
+    };
+    let from = match from {
+        From::Oldest => ring.oldest(),
+        From::Now => ring.end(),
+        From::At(at) => at,
+    };
+    ring.read(from, 0).map_err(|gone| {
+        call.api.followers.gap(Kind::Ledger);
+        gone_reply(from, gone)
+    })?;
+    let (reader, reply) = Reader::sit(&call.api.event_clients, news).ok_or_else(full)?;
+    let pump = Pump {
+        board: Arc::clone(&call.api.board),
+        filter,
+        at: from,
+        until,
+        reader,
+        eyes: Some((call.sight(), call.master.clone())).filter(|(sight, _)| sight.is_limited()),
+    };
+    tokio::spawn(pump.run(call.api.followers.begin(Kind::Ledger)));
+    Ok(reply)
+}
+
+fn where_from(call: &Call<'_>) -> Result<From, Box<Reply>> {
+    let seen = call.headers.get(&LAST_EVENT_ID);
+    if let Some(seen) = seen.filter(|seen| !seen.is_empty()) {
+        let text = seen.to_str().unwrap_or("?");
+        return after(text).map(From::At).ok_or_else(|| {
+            let error = format!("Last-Event-ID '{text}' is not a valid position");
+            bad(error, "send the id of the last event that was received")
+        });
     }
+    match call.parameter("from").as_deref() {
+        None | Some("now") => Ok(From::Now),
+        Some("oldest") => Ok(From::Oldest),
+        Some(text) => number(text).map(From::At).ok_or_else(|| {
+            let error = format!("from '{text}' is not a valid position");
+            bad(error, "use INDEX, INDEX.NUMBER, oldest or now")
+        }),
+    }
+}
+
+async fn event_filter(call: &Call<'_>) -> Result<Filter, Box<Reply>> {
+    let kinds = call.parameter("type").unwrap_or_default();
+    let sight = call.sight();
+    let mut filter = Filter {
+        kinds: Filter::kinds(&kinds).map_err(|word| {
+            let kinds = shoal_master::EventKind::NAMES.join(", ");
+            bad(format!("'{word}' is not an event type"), &kinds)
+        })?,
+        task: call.parameter("task"),
+        agent: None,
+        framework: None,
+    };
+    if let Some(task) = &filter.task
+        && let Some((framework, task)) = task.clone().split_once('/')
+    {
+        filter.framework = Some(framework_named(
+            &call.stale().await?.state,
+            &sight,
+            framework,
+        )?);
+        filter.task = Some(task.to_owned());
+    }
+    if let Some(name) = call.parameter("agent") {
+        filter.agent = Some(agent_named(&call.stale().await?.state, &name)?);
+    }
+    if let Some(name) = call.parameter("framework") {
+        filter.framework = Some(framework_named(&call.stale().await?.state, &sight, &name)?);
+    }
+    Ok(filter)
 }
 
 fn bad(error: String, hint: &str) -> Box<Reply> {

@@ -159,65 +159,62 @@ fn record(
     Ok(())
 }
 
-impl Call<'_> {
-    pub(super) async fn images(&self, route: ImageRoute) -> Outcome {
-        let state = self.view().await?.state;
-        match route {
-            ImageRoute::List => Ok(reply::json(
-                StatusCode::OK,
-                &visible(&state, self.caller.prefix()),
-            )),
-            ImageRoute::Remove => self.remove_image(&state).await,
-            ImageRoute::Load => unreachable!("its body is streamed"),
-        }
+pub(super) async fn images(call: &Call<'_>, route: ImageRoute) -> Outcome {
+    let state = call.view().await?.state;
+    match route {
+        ImageRoute::List => Ok(reply::json(
+            StatusCode::OK,
+            &visible(&state, call.caller.prefix()),
+        )),
+        ImageRoute::Remove => remove_image(call, &state).await,
+        ImageRoute::Load => unreachable!("its body is streamed"),
     }
+}
 
-    async fn remove_image(&self, state: &State) -> Outcome {
-        let (name, own) = (
-            self.parameter("name").unwrap_or_default(),
-            self.caller.prefix(),
-        );
-        shoal_auth::audit::request::name_object(&name);
-        let id = format!("sha256:{}", name.trim_start_matches("sha256:"));
-        let is_selected = |it: &ImageRecord| {
-            let is_allowed =
-                own.is_none_or(|own| it.prefix.as_ref().is_some_and(|it| own.covers(it)));
-            (is_named(it, &name) && it.prefix == own.map(ToString::to_string))
-                || (is_allowed && it.is_bundle && it.name == name)
-                || (is_allowed && id.len() >= "sha256:".len() + 12 && it.id.starts_with(&id))
-        };
-        let users = users(state);
-        let removed = update(self.master, |records, writes| {
-            let (removed, kept): (Vec<_>, Vec<_>) = ImageRecord::all(records)
-                .into_iter()
-                .partition(|(_, it)| is_selected(it));
-            for (key, image) in &removed {
-                if let Some(user) = users
-                    .get(&image.id)
-                    .filter(|_| kept.iter().all(|(_, it)| it.id != image.id))
-                {
-                    let user = own.map_or(user.as_str(), |_| "a workload");
-                    return Err(conflict(
-                        format!("image {name} is used by {user}"),
-                        "update or remove that first",
-                    ));
-                }
-                writes.delete::<ImageRecord>(key);
+async fn remove_image(call: &Call<'_>, state: &State) -> Outcome {
+    let (name, own) = (
+        call.parameter("name").unwrap_or_default(),
+        call.caller.prefix(),
+    );
+    shoal_auth::audit::request::name_object(&name);
+    let id = format!("sha256:{}", name.trim_start_matches("sha256:"));
+    let is_selected = |it: &ImageRecord| {
+        let is_allowed = own.is_none_or(|own| it.prefix.as_ref().is_some_and(|it| own.covers(it)));
+        (is_named(it, &name) && it.prefix == own.map(ToString::to_string))
+            || (is_allowed && it.is_bundle && it.name == name)
+            || (is_allowed && id.len() >= "sha256:".len() + 12 && it.id.starts_with(&id))
+    };
+    let users = users(state);
+    let removed = update(call.master, |records, writes| {
+        let (removed, kept): (Vec<_>, Vec<_>) = ImageRecord::all(records)
+            .into_iter()
+            .partition(|(_, it)| is_selected(it));
+        for (key, image) in &removed {
+            if let Some(user) = users
+                .get(&image.id)
+                .filter(|_| kept.iter().all(|(_, it)| it.id != image.id))
+            {
+                let user = own.map_or(user.as_str(), |_| "a workload");
+                return Err(conflict(
+                    format!("image {name} is used by {user}"),
+                    "update or remove that first",
+                ));
             }
-            Ok(Vec::from_iter(removed.into_iter().map(|(_, it)| it)))
-        });
-        let removed = removed.await.map_err(|it| refusal(&it))??;
-        if removed.is_empty() {
-            let why = format!("no loaded image of this token's prefix matches '{name:.200}'");
-            return Err(Box::new(reply::problem(
-                StatusCode::NOT_FOUND,
-                why,
-                "",
-                "`shoal image list` shows the names and ids",
-            )));
+            writes.delete::<ImageRecord>(key);
         }
-        Ok(listed(state, removed))
+        Ok(Vec::from_iter(removed.into_iter().map(|(_, it)| it)))
+    });
+    let removed = removed.await.map_err(|it| refusal(&it))??;
+    if removed.is_empty() {
+        let why = format!("no loaded image of this token's prefix matches '{name:.200}'");
+        return Err(Box::new(reply::problem(
+            StatusCode::NOT_FOUND,
+            why,
+            "",
+            "`shoal image list` shows the names and ids",
+        )));
     }
+    Ok(listed(state, removed))
 }
 
 fn listed(state: &State, records: Vec<ImageRecord>) -> Reply {

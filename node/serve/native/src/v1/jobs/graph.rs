@@ -14,30 +14,28 @@ use super::super::{Call, Outcome};
 use super::describe;
 use crate::limits::JOB_GRAPH_NODES;
 
-impl Call<'_> {
-    pub(in super::super) async fn job_graph(&self) -> Outcome {
-        let search = Paging::of(self.query)?;
-        let (view, sight) = (self.view().await?, self.sight());
-        let focus = match self.parameter("job") {
-            Some(name) => Some(self.job_named(&view, &name)?.0),
-            None => None,
+pub(in super::super) async fn job_graph(call: &Call<'_>) -> Outcome {
+    let search = Paging::of(call.query)?;
+    let (view, sight) = (call.view().await?, call.sight());
+    let focus = match call.parameter("job") {
+        Some(name) => Some(super::job_named(call, &view, &name)?.0),
+        None => None,
+    };
+    call.written(view, move |view| {
+        let jobs = &view.state.jobs;
+        let graph = Graph::visible(jobs, &sight);
+        let names = match &focus {
+            Some(name) => graph.lineage(name),
+            None => graph.workflows(|name| search.matches(&[name.as_str()])),
         };
-        self.written(view, move |view| {
-            let jobs = &view.state.jobs;
-            let graph = Graph::visible(jobs, &sight);
-            let names = match &focus {
-                Some(name) => graph.lineage(name),
-                None => graph.workflows(|name| search.matches(&[name.as_str()])),
-            };
-            let shown = names.iter().take(JOB_GRAPH_NODES);
-            let shown = shown.filter_map(|name| Some(describe::job(jobs, name, jobs.job(name)?)));
-            JobGraph {
-                jobs: shown.collect(),
-                total: names.len(),
-            }
-        })
-        .await
-    }
+        let shown = names.iter().take(JOB_GRAPH_NODES);
+        let shown = shown.filter_map(|name| Some(describe::job(jobs, name, jobs.job(name)?)));
+        JobGraph {
+            jobs: shown.collect(),
+            total: names.len(),
+        }
+    })
+    .await
 }
 
 /// A job with its visible ancestors and descendants, the nearest first.

@@ -12,38 +12,36 @@ use super::super::{Call, Outcome};
 use super::{bad, describe};
 use crate::limits::{JOB_TIMELINE_RUNS, JOB_TIMELINES};
 
-impl Call<'_> {
-    pub(in super::super) async fn jobs(&self) -> Outcome {
-        let (paging, state) = (Paging::of(self.query)?, self.parameter("state"));
-        let window = self.parameter("window").map(|text| {
-            let error = format!("`window` must be a whole number of seconds, not '{text:.40}'");
-            text.parse::<u32>().map_err(|_| bad(error))
+pub(in super::super) async fn jobs(call: &Call<'_>) -> Outcome {
+    let (paging, state) = (Paging::of(call.query)?, call.parameter("state"));
+    let window = call.parameter("window").map(|text| {
+        let error = format!("`window` must be a whole number of seconds, not '{text:.40}'");
+        text.parse::<u32>().map_err(|_| bad(error))
+    });
+    let window = window.transpose()?.map(f64::from);
+    let (view, sight) = (call.view().await?, call.sight());
+    call.written(view, move |view| {
+        let (jobs, now) = (&view.state.jobs, clock::calendar().as_seconds());
+        let has_state = |row: &JobRow| {
+            let wanted = state.as_deref();
+            wanted.is_none_or(|wanted| describe::state(jobs, row) == wanted)
+        };
+        let (mut page, total) = paging.page(jobs.jobs().filter(|(name, row)| {
+            sees(&sight, name, row) && paging.matches(&[name.as_str()]) && has_state(row)
+        }));
+        page.truncate(window.map_or(usize::MAX, |_| JOB_TIMELINES));
+        let listed = page.into_iter().map(|(name, row)| ListedJob {
+            job: describe::job(jobs, name, row),
+            timeline: window.map(|window| timeline(jobs, row, now, window)),
         });
-        let window = window.transpose()?.map(f64::from);
-        let (view, sight) = (self.view().await?, self.sight());
-        self.written(view, move |view| {
-            let (jobs, now) = (&view.state.jobs, clock::calendar().as_seconds());
-            let has_state = |row: &JobRow| {
-                let wanted = state.as_deref();
-                wanted.is_none_or(|wanted| describe::state(jobs, row) == wanted)
-            };
-            let (mut page, total) = paging.page(jobs.jobs().filter(|(name, row)| {
-                sees(&sight, name, row) && paging.matches(&[name.as_str()]) && has_state(row)
-            }));
-            page.truncate(window.map_or(usize::MAX, |_| JOB_TIMELINES));
-            let listed = page.into_iter().map(|(name, row)| ListedJob {
-                job: describe::job(jobs, name, row),
-                timeline: window.map(|window| timeline(jobs, row, now, window)),
-            });
-            JobList {
-                jobs: listed.collect(),
-                paused: jobs.is_paused(),
-                total,
-                now: window.map(|_| now),
-            }
-        })
-        .await
-    }
+        JobList {
+            jobs: listed.collect(),
+            paused: jobs.is_paused(),
+            total,
+            now: window.map(|_| now),
+        }
+    })
+    .await
 }
 
 fn timeline(jobs: &Jobs, row: &JobRow, now: f64, window: f64) -> JobTimeline {

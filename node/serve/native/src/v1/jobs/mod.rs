@@ -3,8 +3,8 @@
 //! `POST /shoal/v1/apply` and Chronos' routes write the definitions.
 
 pub(super) mod describe;
-mod graph;
-mod list;
+pub(super) mod graph;
+pub(super) mod list;
 mod warnings;
 
 use std::collections::BTreeMap;
@@ -30,157 +30,155 @@ use crate::limits::TIMES;
 /// The default number of upcoming times.
 const UPCOMING: usize = 10;
 
-impl Call<'_> {
-    pub(super) async fn job_runs(&self, name: &str) -> Outcome {
-        let count = self.parameter("count").map(|text| text.parse::<usize>());
-        let count = match count {
-            None => UPCOMING,
-            Some(Ok(count)) if count <= TIMES => count,
-            Some(_) => return Err(bad(format!("count must be a number up to {TIMES}"))),
-        };
-        let view = self.view().await?;
-        let (name, row) = self.job_named(&view, name)?;
-        let jobs = &view.state.jobs;
-        // A caller that sees a job may still be denied its logs.
-        let user = Object::Named(row.spec.task.user.as_deref().unwrap_or_default());
-        let may_read = self.may(List::AccessSandboxes, user).is_ok();
-        let ended = jobs.history_of(row.number).into_iter().map(|entry| {
-            let stored = jobs.output(entry.id).filter(|_| may_read);
-            describe::ended_run(&name, &entry, stored)
-        });
-        let open = jobs.runs_of(row.number);
-        let open = open.map(|(id, run)| describe::open_run(&name, id, run));
-        let history = JobHistory {
-            job: describe::job(jobs, &name, row),
-            paused: jobs.is_paused(),
-            upcoming: describe::upcoming(row, count),
-            runs: ended.chain(open).collect(),
-            histogram: describe::durations(jobs, row),
-            agents: describe::agents(jobs, row),
-        };
-        Ok(listing(&view, &history))
-    }
+pub(super) async fn job_runs(call: &Call<'_>, name: &str) -> Outcome {
+    let count = call.parameter("count").map(|text| text.parse::<usize>());
+    let count = match count {
+        None => UPCOMING,
+        Some(Ok(count)) if count <= TIMES => count,
+        Some(_) => return Err(bad(format!("count must be a number up to {TIMES}"))),
+    };
+    let view = call.view().await?;
+    let (name, row) = job_named(call, &view, name)?;
+    let jobs = &view.state.jobs;
+    // A caller that sees a job may still be denied its logs.
+    let user = Object::Named(row.spec.task.user.as_deref().unwrap_or_default());
+    let may_read = call.may(List::AccessSandboxes, user).is_ok();
+    let ended = jobs.history_of(row.number).into_iter().map(|entry| {
+        let stored = jobs.output(entry.id).filter(|_| may_read);
+        describe::ended_run(&name, &entry, stored)
+    });
+    let open = jobs.runs_of(row.number);
+    let open = open.map(|(id, run)| describe::open_run(&name, id, run));
+    let history = JobHistory {
+        job: describe::job(jobs, &name, row),
+        paused: jobs.is_paused(),
+        upcoming: describe::upcoming(row, count),
+        runs: ended.chain(open).collect(),
+        histogram: describe::durations(jobs, row),
+        agents: describe::agents(jobs, row),
+    };
+    Ok(listing(&view, &history))
+}
 
-    pub(super) async fn pause_jobs(&self, switch: Switch) -> Outcome {
-        let command = JobsCommand::Pause(switch);
-        done(&self.master.ask(Request::ChangeJobs(command)).await)
-    }
+pub(super) async fn pause_jobs(call: &Call<'_>, switch: Switch) -> Outcome {
+    let command = JobsCommand::Pause(switch);
+    done(&call.master.ask(Request::ChangeJobs(command)).await)
+}
 
-    pub(super) async fn order_job(&self, verb: JobVerb, name: &str) -> Outcome {
-        let view = self.view().await?;
-        let (job, row) = self.job_named(&view, name)?;
-        allowed(authorization::job(
-            &self.api.policy,
-            self.caller,
-            (&job, &row.spec),
-            view.state.jobs.demands_of(row.number),
-        ))?;
-        let (jobs, mut findings) = (&view.state.jobs, Vec::new());
-        let command = match verb {
-            JobVerb::Run => {
-                let arguments = run_arguments(self.json()?, row)?;
-                return self.run_job(jobs, job, row.number, arguments).await;
-            }
-            JobVerb::Enable => JobsCommand::Turn {
-                job,
-                switch: Switch::On,
-            },
-            JobVerb::Disable => JobsCommand::Turn {
-                job,
-                switch: Switch::Off,
-            },
-            JobVerb::Kill => JobsCommand::Stop(job),
-            JobVerb::Remove => {
-                allowed(authorization::remove_job(self.caller, jobs, &job))?;
-                findings = warnings::of_removal(&job, &graph::lineage(jobs, &self.sight(), &job));
-                JobsCommand::Remove(job)
-            }
-            JobVerb::Backfill => {
-                let request: BackfillJob = self.json()?;
-                let (times, lineage) = (
-                    missing(jobs, row, &request)?,
-                    graph::lineage(jobs, &self.sight(), &job),
-                );
-                findings = warnings::of_backfill(jobs, (&job, row), &lineage, &times, !request.all);
-                JobsCommand::Backfill { job, times }
-            }
-            JobVerb::Rerun => {
-                let RerunJob { due } = self.json()?;
-                let known = jobs.ended_of(row.number).map(|(_, run)| run.due);
-                let due = due.map(|seconds| known_time(known, seconds));
-                let times = vec![due.map_or_else(|| last_bad(jobs, &job, row), Ok)?];
-                let ended = jobs.ended_of(row.number).map(|it| it.1);
-                findings.extend(warnings::of_rerun((&job, row), ended, times[0]));
-                JobsCommand::Backfill { job, times }
-            }
-        };
-        let times: Vec<f64> = match &command {
-            JobsCommand::Backfill { times, .. } => {
-                let extension = shoal_chronos::extension(&row.spec);
-                parameters::check_run(&extension, &BTreeMap::new()).map_err(bad)?;
-                times.iter().map(|at| at.as_seconds()).collect()
-            }
-            _ => Vec::new(),
-        };
-        done(&self.master.ask(Request::ChangeJobs(command)).await)?;
-        Ok(reply::json(
-            StatusCode::OK,
-            &Ordered {
-                times,
-                run: None,
-                findings,
-            },
-        ))
-    }
-
-    /// Starts a run, and identifies it unless it was skipped.
-    async fn run_job(
-        &self,
-        before: &Jobs,
-        job: JobName,
-        number: u64,
-        arguments: Option<Arc<str>>,
-    ) -> Outcome {
-        let known = before.runs_of(number).map(|(id, _)| id);
-        let newest = known.chain(before.ended_of(number).map(|(id, _)| id)).max();
-        let start = JobsCommand::Start {
+pub(super) async fn order_job(call: &Call<'_>, verb: JobVerb, name: &str) -> Outcome {
+    let view = call.view().await?;
+    let (job, row) = job_named(call, &view, name)?;
+    allowed(authorization::job(
+        &call.api.policy,
+        call.caller,
+        (&job, &row.spec),
+        view.state.jobs.demands_of(row.number),
+    ))?;
+    let (jobs, mut findings) = (&view.state.jobs, Vec::new());
+    let command = match verb {
+        JobVerb::Run => {
+            let arguments = run_arguments(call.json()?, row)?;
+            return run_job(call, jobs, job, row.number, arguments).await;
+        }
+        JobVerb::Enable => JobsCommand::Turn {
             job,
-            arguments: arguments.clone(),
-        };
-        done(&self.master.ask(Request::ChangeJobs(start)).await)?;
-        // The run is committed, so a failed read must not turn into an error that invites a second one.
-        let view = self.view().await.ok();
-        let runs = view.iter().flat_map(|view| view.state.jobs.runs_of(number));
-        let mut new = runs.filter(|(id, run)| Some(*id) > newest && run.attempt == 0);
-        let found = new.find(|(_, run)| run.cause == Cause::Hand && run.arguments == arguments);
-        let ordered = Ordered {
-            times: Vec::from_iter(found.map(|(_, run)| run.due.as_seconds())),
-            run: found.map(|(id, _)| id.number),
-            findings: Vec::new(),
-        };
-        Ok(reply::json(StatusCode::OK, &ordered))
-    }
+            switch: Switch::On,
+        },
+        JobVerb::Disable => JobsCommand::Turn {
+            job,
+            switch: Switch::Off,
+        },
+        JobVerb::Kill => JobsCommand::Stop(job),
+        JobVerb::Remove => {
+            allowed(authorization::remove_job(call.caller, jobs, &job))?;
+            findings = warnings::of_removal(&job, &graph::lineage(jobs, &call.sight(), &job));
+            JobsCommand::Remove(job)
+        }
+        JobVerb::Backfill => {
+            let request: BackfillJob = call.json()?;
+            let (times, lineage) = (
+                missing(jobs, row, &request)?,
+                graph::lineage(jobs, &call.sight(), &job),
+            );
+            findings = warnings::of_backfill(jobs, (&job, row), &lineage, &times, !request.all);
+            JobsCommand::Backfill { job, times }
+        }
+        JobVerb::Rerun => {
+            let RerunJob { due } = call.json()?;
+            let known = jobs.ended_of(row.number).map(|(_, run)| run.due);
+            let due = due.map(|seconds| known_time(known, seconds));
+            let times = vec![due.map_or_else(|| last_bad(jobs, &job, row), Ok)?];
+            let ended = jobs.ended_of(row.number).map(|it| it.1);
+            findings.extend(warnings::of_rerun((&job, row), ended, times[0]));
+            JobsCommand::Backfill { job, times }
+        }
+    };
+    let times: Vec<f64> = match &command {
+        JobsCommand::Backfill { times, .. } => {
+            let extension = shoal_chronos::extension(&row.spec);
+            parameters::check_run(&extension, &BTreeMap::new()).map_err(bad)?;
+            times.iter().map(|at| at.as_seconds()).collect()
+        }
+        _ => Vec::new(),
+    };
+    done(&call.master.ask(Request::ChangeJobs(command)).await)?;
+    Ok(reply::json(
+        StatusCode::OK,
+        &Ordered {
+            times,
+            run: None,
+            findings,
+        },
+    ))
+}
 
-    fn job_named<'a>(
-        &self,
-        view: &'a View,
-        name: &str,
-    ) -> Result<(JobName, &'a JobRow), Box<Reply>> {
-        let job = JobName::new(name).ok();
-        let found = job.and_then(|job| Some((job.clone(), view.state.jobs.job(&job)?)));
-        found
-            .filter(|(job, row)| sees(&self.sight(), job, row))
-            .ok_or_else(|| {
-                let name: String = name.chars().take(200).collect();
-                let error = format!("job '{name}' does not exist");
-                Box::new(reply::problem(
-                    StatusCode::NOT_FOUND,
-                    error,
-                    "",
-                    "`shoal jobs` lists jobs",
-                ))
-            })
-    }
+/// Starts a run, and identifies it unless it was skipped.
+async fn run_job(
+    call: &Call<'_>,
+    before: &Jobs,
+    job: JobName,
+    number: u64,
+    arguments: Option<Arc<str>>,
+) -> Outcome {
+    let known = before.runs_of(number).map(|(id, _)| id);
+    let newest = known.chain(before.ended_of(number).map(|(id, _)| id)).max();
+    let start = JobsCommand::Start {
+        job,
+        arguments: arguments.clone(),
+    };
+    done(&call.master.ask(Request::ChangeJobs(start)).await)?;
+    // The run is committed, so a failed read must not turn into an error that invites a second one.
+    let view = call.view().await.ok();
+    let runs = view.iter().flat_map(|view| view.state.jobs.runs_of(number));
+    let mut new = runs.filter(|(id, run)| Some(*id) > newest && run.attempt == 0);
+    let found = new.find(|(_, run)| run.cause == Cause::Hand && run.arguments == arguments);
+    let ordered = Ordered {
+        times: Vec::from_iter(found.map(|(_, run)| run.due.as_seconds())),
+        run: found.map(|(id, _)| id.number),
+        findings: Vec::new(),
+    };
+    Ok(reply::json(StatusCode::OK, &ordered))
+}
+
+fn job_named<'a>(
+    call: &Call<'_>,
+    view: &'a View,
+    name: &str,
+) -> Result<(JobName, &'a JobRow), Box<Reply>> {
+    let job = JobName::new(name).ok();
+    let found = job.and_then(|job| Some((job.clone(), view.state.jobs.job(&job)?)));
+    found
+        .filter(|(job, row)| sees(&call.sight(), job, row))
+        .ok_or_else(|| {
+            let name: String = name.chars().take(200).collect();
+            let error = format!("job '{name}' does not exist");
+            Box::new(reply::problem(
+                StatusCode::NOT_FOUND,
+                error,
+                "",
+                "`shoal jobs` lists jobs",
+            ))
+        })
 }
 
 /// The times that are to be made up for.

@@ -35,82 +35,80 @@ const NO_TARGET: &str = "no backup target is set; run `shoal backup set`";
 const PAUSED: &str =
     "off-site backups are paused; run `shoal backup resume` if no other cluster uses the target";
 
-impl Call<'_> {
-    pub(super) async fn offsite(&self, route: OffsiteRoute) -> Outcome {
-        let state = read(self.master).await.map_err(|it| refusal(&it))?;
-        if route != OffsiteRoute::Show && !state.level().supports(Feature::OffsiteBackups) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::OffsiteBackups.level(),
-            ))));
+pub(super) async fn offsite(call: &Call<'_>, route: OffsiteRoute) -> Outcome {
+    let state = read(call.master).await.map_err(|it| refusal(&it))?;
+    if route != OffsiteRoute::Show && !state.level().supports(Feature::OffsiteBackups) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(
+            Feature::OffsiteBackups.level(),
+        ))));
+    }
+    let incarnation = state.incarnation().0;
+    let changed = match route {
+        OffsiteRoute::Show => Ok(()),
+        OffsiteRoute::Pause => change(call.master, |it, _, _| it.writer = 0).await,
+        OffsiteRoute::Resume => change(call.master, |it, _, _| it.writer = incarnation).await,
+        OffsiteRoute::Unset => unset(call.master).await,
+        OffsiteRoute::Set => {
+            let key = call
+                .api
+                .trust
+                .get()
+                .and_then(|it| it.cluster_key())
+                .cloned();
+            let key = key.ok_or_else(|| {
+                conflict("off-site backups need the recovery key of a cluster with TLS")
+            })?;
+            return patiently(target::set(call.master.clone(), key, call.json()?, state)).await;
         }
-        let incarnation = state.incarnation().0;
-        let changed = match route {
-            OffsiteRoute::Show => Ok(()),
-            OffsiteRoute::Pause => change(self.master, |it, _, _| it.writer = 0).await,
-            OffsiteRoute::Resume => change(self.master, |it, _, _| it.writer = incarnation).await,
-            OffsiteRoute::Unset => unset(self.master).await,
-            OffsiteRoute::Set => {
-                let key = self
-                    .api
-                    .trust
-                    .get()
-                    .and_then(|it| it.cluster_key())
-                    .cloned();
-                let key = key.ok_or_else(|| {
-                    conflict("off-site backups need the recovery key of a cluster with TLS")
-                })?;
-                return patiently(target::set(self.master.clone(), key, self.json()?, state)).await;
-            }
-            OffsiteRoute::Run => return self.request_offsite_job(&state, Job::Run).await,
-            OffsiteRoute::Verify => return self.request_offsite_job(&state, Job::Verify).await,
-            OffsiteRoute::Repair => return self.request_offsite_job(&state, Job::Repair).await,
-            OffsiteRoute::Restore => {
-                let wanted: OffsiteRestore = self.json()?;
-                let session = Session::new(self.api, self.master)
-                    .await
-                    .map_err(conflict)?;
-                return patiently(async move {
-                    let restored = blocking(move || restore::run(&session, &wanted)).await;
-                    Ok(reply::json(StatusCode::OK, &restored.map_err(conflict)?))
-                })
-                .await;
-            }
-        };
-        changed.map_err(conflict)?;
-        show(self.master).await
-    }
+        OffsiteRoute::Run => return request_offsite_job(call, &state, Job::Run).await,
+        OffsiteRoute::Verify => return request_offsite_job(call, &state, Job::Verify).await,
+        OffsiteRoute::Repair => return request_offsite_job(call, &state, Job::Repair).await,
+        OffsiteRoute::Restore => {
+            let wanted: OffsiteRestore = call.json()?;
+            let session = Session::new(call.api, call.master)
+                .await
+                .map_err(conflict)?;
+            return patiently(async move {
+                let restored = blocking(move || restore::run(&session, &wanted)).await;
+                Ok(reply::json(StatusCode::OK, &restored.map_err(conflict)?))
+            })
+            .await;
+        }
+    };
+    changed.map_err(conflict)?;
+    show(call.master).await
+}
 
-    /// Returns when a leader has done the job.
-    async fn request_offsite_job(&self, state: &State, job: Job) -> Outcome {
-        let incarnation = state.incarnation();
-        let is_blocked = move |it: &TargetRecord| job != Job::Verify && it.is_paused(incarnation);
-        let (master, mut applied) = (self.master.clone(), self.api.board.watch_records());
-        let mut basis = 0;
-        let requesting = change(&master, |it, records, _| {
-            basis = records.revision();
-            if !is_blocked(it) {
-                it.requested.insert(job.name().to_owned(), basis);
+/// Returns when a leader has done the job.
+async fn request_offsite_job(call: &Call<'_>, state: &State, job: Job) -> Outcome {
+    let incarnation = state.incarnation();
+    let is_blocked = move |it: &TargetRecord| job != Job::Verify && it.is_paused(incarnation);
+    let (master, mut applied) = (call.master.clone(), call.api.board.watch_records());
+    let mut basis = 0;
+    let requesting = change(&master, |it, records, _| {
+        basis = records.revision();
+        if !is_blocked(it) {
+            it.requested.insert(job.name().to_owned(), basis);
+        }
+    });
+    requesting.await.map_err(conflict)?;
+    let end = move |applied: &AppliedRecords| match TargetRecord::of(&applied.records) {
+        _ if applied.records.revision() <= basis => None,
+        None => Some(Err(NO_TARGET)),
+        Some(it) if is_blocked(&it) => Some(Err(PAUSED)),
+        Some(it) => (!it.requested.contains_key(job.name())).then_some(Ok(())),
+    };
+    patiently(async move {
+        loop {
+            let ended = end(&applied.borrow_and_update());
+            if let Some(ended) = ended {
+                ended.map_err(conflict)?;
+                return show(&master).await;
             }
-        });
-        requesting.await.map_err(conflict)?;
-        let end = move |applied: &AppliedRecords| match TargetRecord::of(&applied.records) {
-            _ if applied.records.revision() <= basis => None,
-            None => Some(Err(NO_TARGET)),
-            Some(it) if is_blocked(&it) => Some(Err(PAUSED)),
-            Some(it) => (!it.requested.contains_key(job.name())).then_some(Ok(())),
-        };
-        patiently(async move {
-            loop {
-                let ended = end(&applied.borrow_and_update());
-                if let Some(ended) = ended {
-                    ended.map_err(conflict)?;
-                    return show(&master).await;
-                }
-                applied.changed().await.map_err(conflict)?;
-            }
-        })
-        .await
-    }
+            applied.changed().await.map_err(conflict)?;
+        }
+    })
+    .await
 }
 
 /// The records of items stay, because they locate the backups if the target is set again.

@@ -49,44 +49,42 @@ pub struct Unplanned {
     pub message: String,
 }
 
-impl Call<'_> {
-    pub(super) async fn plan_project(&self) -> Outcome {
-        let mut request: ProjectRequest = self.json()?;
-        let mut seeds = Vec::new();
-        if let Some(old) = OldClient::of(self.headers) {
-            let all = request.services.iter_mut();
-            seeds.extend(all.filter_map(|(id, keys)| old.keep_finished(keys).then(|| id.clone())));
-        }
-        let mut ids = request.services.keys();
-        allowed(ids.try_for_each(|id| {
-            self.caller
-                .check_prefix("plan these definitions", |it| it.covers(id))
-        }))?;
-        let state = self.view().await?.state;
-        let (api, caller, master) = (
-            Arc::clone(self.api),
-            self.caller.clone(),
-            self.master.clone(),
-        );
-        let invalid = |why: Unplanned| {
-            Box::new(reply::problem(
-                StatusCode::BAD_REQUEST,
-                "invalid service",
-                reply::excerpt(&why.message),
-                "",
-            ))
-        };
-        aside(self.api, move || {
-            let plan = plan(&api, &caller, &master, &state, &request, Freshness::Current);
-            let mut plan = plan.map_err(invalid)?;
-            seeds.retain(|it| !plan.earlier.contains(it));
-            if !seeds.is_empty() {
-                plan.add(old_client::note(&seeds));
-            }
-            Ok(plan)
-        })
-        .await
+pub(super) async fn plan_project(call: &Call<'_>) -> Outcome {
+    let mut request: ProjectRequest = call.json()?;
+    let mut seeds = Vec::new();
+    if let Some(old) = OldClient::of(call.headers) {
+        let all = request.services.iter_mut();
+        seeds.extend(all.filter_map(|(id, keys)| old.keep_finished(keys).then(|| id.clone())));
     }
+    let mut ids = request.services.keys();
+    allowed(ids.try_for_each(|id| {
+        call.caller
+            .check_prefix("plan these definitions", |it| it.covers(id))
+    }))?;
+    let state = call.view().await?.state;
+    let (api, caller, master) = (
+        Arc::clone(call.api),
+        call.caller.clone(),
+        call.master.clone(),
+    );
+    let invalid = |why: Unplanned| {
+        Box::new(reply::problem(
+            StatusCode::BAD_REQUEST,
+            "invalid service",
+            reply::excerpt(&why.message),
+            "",
+        ))
+    };
+    aside(call.api, move || {
+        let plan = plan(&api, &caller, &master, &state, &request, Freshness::Current);
+        let mut plan = plan.map_err(invalid)?;
+        seeds.retain(|it| !plan.earlier.contains(it));
+        if !seeds.is_empty() {
+            plan.add(old_client::note(&seeds));
+        }
+        Ok(plan)
+    })
+    .await
 }
 
 /// Plans a project. It blocks while agents inspect the images.

@@ -28,6 +28,8 @@ use tokio::task::JoinSet;
 
 use self::leader::{Analysis, ask, change_of};
 use super::inside::ASKED_AT_ONCE;
+use super::security;
+use super::volume_data;
 use super::{Call, Outcome, listing, loss};
 use crate::limits::NAMED_BLOCKERS;
 
@@ -37,119 +39,117 @@ fn problem(status: StatusCode, error: impl Into<String>, hint: &str) -> Box<Repl
     Box::new(reply::problem(status, error.into(), "", hint))
 }
 
-impl Call<'_> {
-    pub(super) async fn reboots(&self, route: RebootRoute) -> Outcome {
-        let unfinished = |records: &Records| {
-            let rollout = Rollout::of(records).filter(|it| !it.is_finished);
-            rollout.ok_or_else(|| problem(StatusCode::CONFLICT, "no reboots are in progress", ""))
-        };
-        match route {
-            RebootRoute::Status => {}
-            RebootRoute::Start => return self.start_reboots().await,
-            RebootRoute::Resume => {
-                self.update_records(|records, writes| {
-                    unfinished(records).map(|it| it.resume(records, writes))
-                })
-                .await?;
-            }
-            RebootRoute::Cancel => {
-                let cancelled = || Some("an operator cancelled it".to_owned());
-                let cancel = |it: Rollout, writes: &mut Transaction| {
-                    Rollout {
-                        cancelled: cancelled(),
-                        paused: None,
-                        ..it
-                    }
-                    .put(writes)
-                };
-                self.update_records(|records, writes| {
-                    unfinished(records).map(|it| cancel(it, writes))
-                })
-                .await?;
-            }
+pub(super) async fn reboots(call: &Call<'_>, route: RebootRoute) -> Outcome {
+    let unfinished = |records: &Records| {
+        let rollout = Rollout::of(records).filter(|it| !it.is_finished);
+        rollout.ok_or_else(|| problem(StatusCode::CONFLICT, "no reboots are in progress", ""))
+    };
+    match route {
+        RebootRoute::Status => {}
+        RebootRoute::Start => return start_reboots(call).await,
+        RebootRoute::Resume => {
+            security::update_records(call, |records, writes| {
+                unfinished(records).map(|it| it.resume(records, writes))
+            })
+            .await?;
         }
-        let view = self.view().await?;
-        Ok(listing(&view, &describe(&view.state.records)))
-    }
-
-    async fn start_reboots(&self) -> Outcome {
-        let request: RebootRequest = self.json()?;
-        let view = self.view_with(Feature::Reboots).await?;
-        let mut rollout = rollout_of(&request, &view)?;
-        check_idle(&view.state.records)?;
-        let nodes = Node::all(&view, clock::calendar());
-        let mut selected = select(&request, &view, &nodes)?;
-        let refusing = self.refusing(&selected).await;
-        let turns = Vec::from_iter(
-            selected
-                .iter()
-                .map(|it| (it.id, turn_of(it, refusing.contains(&it.id)))),
-        );
-        let skipped = Vec::from_iter(
-            selected
-                .extract_if(.., |it| refusing.contains(&it.id))
-                .map(|it| it.name),
-        );
-        if selected.is_empty() {
-            let hint =
-                "set `allow_reboot = true` in their configuration files, and restart their nodes";
-            return Err(problem(
-                StatusCode::CONFLICT,
-                "none of these machines allows a reboot",
-                hint,
-            ));
-        }
-        let (api, own) = (Arc::clone(self.api), view.clone());
-        let predicted =
-            tokio::task::spawn_blocking(move || predict(api, &own, &nodes, &selected)).await;
-        let (harms, mut findings) =
-            predicted.map_err(|error| reply::unchanged(error.to_string(), ""))?;
-        if !skipped.is_empty() {
-            let message = format!(
-                "skipping {}, without `allow_reboot = true`",
-                abridged(skipped, ", ")
-            );
-            findings.push(Warning::new(Code::NodeSettings, message));
-        }
-        if !request.allow_downtime && !harms.is_empty() {
-            let message = format!(
-                "the reboots would cause downtime: {}",
-                abridged(harms.values().cloned().collect(), "; ")
-            );
-            let remedy = "to accept that, pass --allow-downtime (`\"allow_downtime\": true`); with --dry-run it lists all consequences";
-            findings.push(Warning::refusal(Code::ServiceStops, message).with_remedy(remedy));
-        }
-        let findings = self.review.conclude(findings)?;
-        rollout.consents = harms.into_keys().collect();
-        let start = |records: &Records, writes: &mut Transaction| {
-            check_idle(records).map(|()| rollout.start(&turns, records, writes))
-        };
-        self.update_records(start).await?;
-        Ok(made(describe(&self.view().await?.state.records), findings))
-    }
-
-    /// The machines that answer that they allow no reboot. The others are asked again at their turns.
-    async fn refusing(&self, nodes: &[Node]) -> BTreeSet<NodeId> {
-        let (mut all, up) = (
-            BTreeSet::new(),
-            Vec::from_iter(nodes.iter().filter(|it| it.is_up).map(|it| it.id)),
-        );
-        for some in up.chunks(ASKED_AT_ONCE) {
-            let asked = JoinSet::from_iter(some.iter().map(|&node| {
-                let api = Arc::clone(self.api);
-                // The mailbox of a dry run cannot open a tunnel.
-                async move {
-                    (!ask(&api, api.master.get()?, node, &Order::Probe)
-                        .await
-                        .ok()?
-                        .is_allowed)
-                        .then_some(node)
+        RebootRoute::Cancel => {
+            let cancelled = || Some("an operator cancelled it".to_owned());
+            let cancel = |it: Rollout, writes: &mut Transaction| {
+                Rollout {
+                    cancelled: cancelled(),
+                    paused: None,
+                    ..it
                 }
-            }));
-            all.extend(asked.join_all().await.into_iter().flatten());
+                .put(writes)
+            };
+            security::update_records(call, |records, writes| {
+                unfinished(records).map(|it| cancel(it, writes))
+            })
+            .await?;
         }
-        all
     }
+    let view = call.view().await?;
+    Ok(listing(&view, &describe(&view.state.records)))
+}
+
+async fn start_reboots(call: &Call<'_>) -> Outcome {
+    let request: RebootRequest = call.json()?;
+    let view = volume_data::view_with(call, Feature::Reboots).await?;
+    let mut rollout = rollout_of(&request, &view)?;
+    check_idle(&view.state.records)?;
+    let nodes = Node::all(&view, clock::calendar());
+    let mut selected = select(&request, &view, &nodes)?;
+    let refusing = refusing(call, &selected).await;
+    let turns = Vec::from_iter(
+        selected
+            .iter()
+            .map(|it| (it.id, turn_of(it, refusing.contains(&it.id)))),
+    );
+    let skipped = Vec::from_iter(
+        selected
+            .extract_if(.., |it| refusing.contains(&it.id))
+            .map(|it| it.name),
+    );
+    if selected.is_empty() {
+        let hint =
+            "set `allow_reboot = true` in their configuration files, and restart their nodes";
+        return Err(problem(
+            StatusCode::CONFLICT,
+            "none of these machines allows a reboot",
+            hint,
+        ));
+    }
+    let (api, own) = (Arc::clone(call.api), view.clone());
+    let predicted =
+        tokio::task::spawn_blocking(move || predict(api, &own, &nodes, &selected)).await;
+    let (harms, mut findings) =
+        predicted.map_err(|error| reply::unchanged(error.to_string(), ""))?;
+    if !skipped.is_empty() {
+        let message = format!(
+            "skipping {}, without `allow_reboot = true`",
+            abridged(skipped, ", ")
+        );
+        findings.push(Warning::new(Code::NodeSettings, message));
+    }
+    if !request.allow_downtime && !harms.is_empty() {
+        let message = format!(
+            "the reboots would cause downtime: {}",
+            abridged(harms.values().cloned().collect(), "; ")
+        );
+        let remedy = "to accept that, pass --allow-downtime (`\"allow_downtime\": true`); with --dry-run it lists all consequences";
+        findings.push(Warning::refusal(Code::ServiceStops, message).with_remedy(remedy));
+    }
+    let findings = call.review.conclude(findings)?;
+    rollout.consents = harms.into_keys().collect();
+    let start = |records: &Records, writes: &mut Transaction| {
+        check_idle(records).map(|()| rollout.start(&turns, records, writes))
+    };
+    security::update_records(call, start).await?;
+    Ok(made(describe(&call.view().await?.state.records), findings))
+}
+
+/// The machines that answer that they allow no reboot. The others are asked again at their turns.
+async fn refusing(call: &Call<'_>, nodes: &[Node]) -> BTreeSet<NodeId> {
+    let (mut all, up) = (
+        BTreeSet::new(),
+        Vec::from_iter(nodes.iter().filter(|it| it.is_up).map(|it| it.id)),
+    );
+    for some in up.chunks(ASKED_AT_ONCE) {
+        let asked = JoinSet::from_iter(some.iter().map(|&node| {
+            let api = Arc::clone(call.api);
+            // The mailbox of a dry run cannot open a tunnel.
+            async move {
+                (!ask(&api, api.master.get()?, node, &Order::Probe)
+                    .await
+                    .ok()?
+                    .is_allowed)
+                    .then_some(node)
+            }
+        }));
+        all.extend(asked.join_all().await.into_iter().flatten());
+    }
+    all
 }
 
 fn check_idle(records: &Records) -> Result<(), Box<Reply>> {

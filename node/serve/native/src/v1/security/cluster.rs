@@ -29,6 +29,7 @@ use shoal_v1::lifecycle::{
 };
 use shoal_v1::warning::Warning;
 
+use super::warnings;
 use super::{Call, Outcome, pki_problem, problem, refusal};
 use crate::v1::listing;
 
@@ -39,130 +40,141 @@ struct Empty {}
 
 const ENFORCE_FIRST: &str = "finish the migration with `shoal cluster enforce`";
 
-impl Call<'_> {
-    pub(super) async fn cluster(&self, route: ClusterRoute) -> Outcome {
-        let (_, key) = self.trust()?;
-        match route {
-            ClusterRoute::Status => {
-                return self.cluster_status(&self.view().await?, key, Vec::new());
-            }
-            ClusterRoute::Nodes => {
-                let view = self.view().await?;
-                let nodes = self.node_entries(&view);
-                return Ok(listing(&view, &NodeList { nodes }));
-            }
-            ClusterRoute::Evict(node) => return self.evict(&node, key).await,
-            ClusterRoute::RotateCa => {
-                let Empty {} = self.json()?;
-                self.update_records(|records, transaction| {
-                    rotation::rotate_ca(records, transaction, key, clock::calendar())
-                        .map_err(pki_problem)
-                })
-                .await?;
-            }
-            ClusterRoute::RotateGossipKey => {
-                self.rotate_gossip_key(key).await?;
-                let view = self.stale().await?;
-                return self.cluster_status(&view, key, self.rotation_warnings(&view));
-            }
-            ClusterRoute::Enforce => self.enforce(key).await?,
-            ClusterRoute::ConfineImages => self.confine_images().await?,
+pub(super) async fn cluster(call: &Call<'_>, route: ClusterRoute) -> Outcome {
+    let (_, key) = super::trust(call)?;
+    match route {
+        ClusterRoute::Status => {
+            return cluster_status(call, &call.view().await?, key, Vec::new());
         }
-        self.cluster_status(&self.stale().await?, key, Vec::new())
-    }
-
-    /// All nodes, including the status of those in remote sites.
-    pub(super) fn node_entries(&self, view: &View) -> Vec<NodeEntry> {
-        let mut nodes = nodes(&view.state.records, &self.api.board.members());
-        add_remote_status(view, &mut nodes);
-        nodes
-    }
-
-    fn cluster_status(&self, view: &View, key: &ClusterKey, findings: Vec<Warning>) -> Outcome {
-        let status = status(view, &self.api.board.members(), key).map_err(pki_problem)?;
-        Ok(listing(view, &ClusterStatus { findings, ..status }))
-    }
-
-    async fn rotate_gossip_key(&self, key: &ClusterKey) -> Result<(), Box<Reply>> {
-        let Empty {} = self.json()?;
-        self.update_records(|records, transaction| {
-            if Authority::of(records).map_err(pki_problem)?.permissive {
-                let error = "nodes use their configured gossip keys until the migration ends";
-                return Err(problem(StatusCode::CONFLICT, error, ENFORCE_FIRST));
-            }
-            rotation::rotate_gossip_key(records, transaction, key);
-            Ok(())
-        })
-        .await
-    }
-
-    /// Refuses a request until the format level has confined containers.
-    pub(super) async fn require_confinement(&self) -> Result<(), Box<Reply>> {
-        let level = Setting::Confined.required_level();
-        match self.view().await?.state.level() < level {
-            true => Err(Box::new(refusal(&Refused::NeedsLevel(level)))),
-            false => Ok(()),
+        ClusterRoute::Nodes => {
+            let view = call.view().await?;
+            let nodes = node_entries(call, &view);
+            return Ok(listing(&view, &NodeList { nodes }));
         }
+        ClusterRoute::Evict(node) => return evict(call, &node, key).await,
+        ClusterRoute::RotateCa => {
+            let Empty {} = call.json()?;
+            super::update_records(call, |records, transaction| {
+                rotation::rotate_ca(records, transaction, key, clock::calendar())
+                    .map_err(pki_problem)
+            })
+            .await?;
+        }
+        ClusterRoute::RotateGossipKey => {
+            rotate_gossip_key(call, key).await?;
+            let view = call.stale().await?;
+            return cluster_status(call, &view, key, warnings::rotation_warnings(call, &view));
+        }
+        ClusterRoute::Enforce => enforce(call, key).await?,
+        ClusterRoute::ConfineImages => confine_images(call).await?,
     }
+    cluster_status(call, &call.stale().await?, key, Vec::new())
+}
 
-    async fn confine_images(&self) -> Result<(), Box<Reply>> {
-        let ConfineImages { enabled } = self.json()?;
-        self.require_confinement().await?;
-        self.update_records(|records, transaction| {
-            let mut authority = Authority::of(records).map_err(pki_problem)?;
-            authority.confine_images = enabled;
-            transaction.put(Authority::NAME, &authority);
-            Ok(())
-        })
-        .await
+/// All nodes, including the status of those in remote sites.
+pub(super) fn node_entries(call: &Call<'_>, view: &View) -> Vec<NodeEntry> {
+    let mut nodes = nodes(&view.state.records, &call.api.board.members());
+    add_remote_status(view, &mut nodes);
+    nodes
+}
+
+fn cluster_status(
+    call: &Call<'_>,
+    view: &View,
+    key: &ClusterKey,
+    findings: Vec<Warning>,
+) -> Outcome {
+    let status = status(view, &call.api.board.members(), key).map_err(pki_problem)?;
+    Ok(listing(view, &ClusterStatus { findings, ..status }))
+}
+
+async fn rotate_gossip_key(call: &Call<'_>, key: &ClusterKey) -> Result<(), Box<Reply>> {
+    let Empty {} = call.json()?;
+    super::update_records(call, |records, transaction| {
+        if Authority::of(records).map_err(pki_problem)?.permissive {
+            let error = "nodes use their configured gossip keys until the migration ends";
+            return Err(problem(StatusCode::CONFLICT, error, ENFORCE_FIRST));
+        }
+        rotation::rotate_gossip_key(records, transaction, key);
+        Ok(())
+    })
+    .await
+}
+
+/// Refuses a request until the format level has confined containers.
+pub(super) async fn require_confinement(call: &Call<'_>) -> Result<(), Box<Reply>> {
+    let level = Setting::Confined.required_level();
+    match call.view().await?.state.level() < level {
+        true => Err(Box::new(refusal(&Refused::NeedsLevel(level)))),
+        false => Ok(()),
     }
+}
 
-    async fn enforce(&self, key: &ClusterKey) -> Result<(), Box<Reply>> {
-        let Enforce { force } = self.json()?;
-        let voters = Voters::of(&self.ask_for_view(Request::Read).await?);
-        self.update_records(|records, transaction| {
-            if Authority::of(records).map_err(pki_problem)?.permissive {
-                let nodes = nodes(records, &self.api.board.members());
-                check_enforce(&nodes, &voters, force)?;
-            }
-            rotation::enforce(records, transaction, key).map_err(pki_problem)
-        })
-        .await
-    }
+async fn confine_images(call: &Call<'_>) -> Result<(), Box<Reply>> {
+    let ConfineImages { enabled } = call.json()?;
+    require_confinement(call).await?;
+    super::update_records(call, |records, transaction| {
+        let mut authority = Authority::of(records).map_err(pki_problem)?;
+        authority.confine_images = enabled;
+        transaction.put(Authority::NAME, &authority);
+        Ok(())
+    })
+    .await
+}
 
-    async fn evict(&self, name: &str, key: &ClusterKey) -> Outcome {
-        let Empty {} = self.json()?;
-        let view = self.ask_for_view(Request::Read).await?;
-        let (voters, records) = (Voters::of(&view), &view.state.records);
-        let request = |records: &Records, transaction: &mut Transaction| {
-            eviction::request(
-                name,
-                &voters,
-                (records, transaction),
-                key,
-                clock::calendar(),
-            )
-            .map_err(not_evicted)
+async fn enforce(call: &Call<'_>, key: &ClusterKey) -> Result<(), Box<Reply>> {
+    let Enforce { force } = call.json()?;
+    let voters = Voters::of(&call.ask_for_view(Request::Read).await?);
+    super::update_records(call, |records, transaction| {
+        if Authority::of(records).map_err(pki_problem)?.permissive {
+            let nodes = nodes(records, &call.api.board.members());
+            check_enforce(&nodes, &voters, force)?;
+        }
+        rotation::enforce(records, transaction, key).map_err(pki_problem)
+    })
+    .await
+}
+
+async fn evict(call: &Call<'_>, name: &str, key: &ClusterKey) -> Outcome {
+    let Empty {} = call.json()?;
+    let view = call.ask_for_view(Request::Read).await?;
+    let (voters, records) = (Voters::of(&view), &view.state.records);
+    let request = |records: &Records, transaction: &mut Transaction| {
+        eviction::request(
+            name,
+            &voters,
+            (records, transaction),
+            key,
+            clock::calendar(),
+        )
+        .map_err(not_evicted)
+    };
+    let id = request(records, &mut Transaction::new(records))?;
+    let findings = call
+        .review
+        .conclude(warnings::eviction_warnings(call, &view, &id).await?)?;
+    let id = super::update_records(call, request).await?;
+    // A master that evicts itself stops before it can see its revocation.
+    if super::trust(call)?
+        .0
+        .current()
+        .info
+        .identity
+        .node
+        .to_string()
+        != id
+    {
+        let is_revoked = |applied: &AppliedRecords| {
+            let record = applied.records.get::<NodeRecord>(&id);
+            record.is_some_and(|record| record.evicted.is_some())
         };
-        let id = request(records, &mut Transaction::new(records))?;
-        let findings = self
-            .review
-            .conclude(self.eviction_warnings(&view, &id).await?)?;
-        let id = self.update_records(request).await?;
-        // A master that evicts itself stops before it can see its revocation.
-        if self.trust()?.0.current().info.identity.node.to_string() != id {
-            let is_revoked = |applied: &AppliedRecords| {
-                let record = applied.records.get::<NodeRecord>(&id);
-                record.is_some_and(|record| record.evicted.is_some())
-            };
-            let mut applied = self.api.board.watch_records();
-            drop(tokio::time::timeout(EVICTION_WAIT, applied.wait_for(is_revoked)).await);
-        }
-        let view = self.stale().await?;
-        let nodes = nodes(&view.state.records, &self.api.board.members());
-        let result = nodes.iter().find(|node| node.id == id);
-        Ok(listing(&view, &Reviewed { result, findings }))
+        let mut applied = call.api.board.watch_records();
+        drop(tokio::time::timeout(EVICTION_WAIT, applied.wait_for(is_revoked)).await);
     }
+    let view = call.stale().await?;
+    let nodes = nodes(&view.state.records, &call.api.board.members());
+    let result = nodes.iter().find(|node| node.id == id);
+    Ok(listing(&view, &Reviewed { result, findings }))
 }
 
 pub(super) fn not_evicted(error: EvictionError) -> Box<Reply> {

@@ -30,110 +30,110 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::cluster::not_evicted;
+use super::warnings;
 use super::{Call, Outcome, problem};
+use crate::v1::volume_data;
 
-impl Call<'_> {
-    pub(super) async fn enrollments(&self, route: EnrollmentRoute) -> Outcome {
-        self.trust()?;
-        match route {
-            EnrollmentRoute::List => self.list_enrollments().await,
-            EnrollmentRoute::Approve(text) => self.approve(&fingerprint(&text)?).await,
-            EnrollmentRoute::Reject(text) => self.reject(&fingerprint(&text)?).await,
-        }
+pub(super) async fn enrollments(call: &Call<'_>, route: EnrollmentRoute) -> Outcome {
+    super::trust(call)?;
+    match route {
+        EnrollmentRoute::List => list_enrollments(call).await,
+        EnrollmentRoute::Approve(text) => approve(call, &fingerprint(&text)?).await,
+        EnrollmentRoute::Reject(text) => reject(call, &fingerprint(&text)?).await,
     }
+}
 
-    /// Merges the lists of all masters, because a site may reach only one of them.
-    async fn list_enrollments(&self) -> Outcome {
-        let mut list = own_list();
-        if self.headers.contains_key(PASSED_ON) {
-            return Ok(reply::json(StatusCode::OK, &list));
-        }
-        let (state, mut asked) = (self.view().await?.state, JoinSet::new());
-        let masters = self.api.board.masters();
-        for master in masters.iter().filter(|it| it.http != self.api.board.http()) {
-            let (api, headers, master) =
-                (Arc::clone(self.api), self.headers.clone(), master.clone());
-            asked.spawn(async move {
-                let forwarded = forward(&api, &headers, &master.http, (Method::GET, PATH), &[]);
-                let body = timeout(NODE_WAIT, forwarded)
-                    .await
-                    .ok()
-                    .and_then(Result::ok);
-                let theirs =
-                    body.and_then(|it| serde_json::from_slice::<EnrollmentList>(&it.1).ok());
-                theirs.ok_or_else(|| master.name.to_string())
-            });
-        }
-        for answer in asked.join_all().await {
-            match answer {
-                Ok(theirs) => {
-                    list.waiting.extend(theirs.waiting);
-                    list.overflow |= theirs.overflow;
-                }
-                Err(name) => list.unreachable.push(name),
-            }
-        }
-        let (decisions, joined) = (decisions(&state.records), joined(&state.records));
-        (list.waiting).retain(|it| {
-            !decisions.contains_key(&it.fingerprint) && !joined.contains_key(&it.fingerprint)
+/// Merges the lists of all masters, because a site may reach only one of them.
+async fn list_enrollments(call: &Call<'_>) -> Outcome {
+    let mut list = own_list();
+    if call.headers.contains_key(PASSED_ON) {
+        return Ok(reply::json(StatusCode::OK, &list));
+    }
+    let (state, mut asked) = (call.view().await?.state, JoinSet::new());
+    let masters = call.api.board.masters();
+    for master in masters.iter().filter(|it| it.http != call.api.board.http()) {
+        let (api, headers, master) = (Arc::clone(call.api), call.headers.clone(), master.clone());
+        asked.spawn(async move {
+            let forwarded = forward(&api, &headers, &master.http, (Method::GET, PATH), &[]);
+            let body = timeout(NODE_WAIT, forwarded)
+                .await
+                .ok()
+                .and_then(Result::ok);
+            let theirs = body.and_then(|it| serde_json::from_slice::<EnrollmentList>(&it.1).ok());
+            theirs.ok_or_else(|| master.name.to_string())
         });
-        (list.waiting)
-            .sort_by(|a, b| (&a.fingerprint, a.age_seconds).cmp(&(&b.fingerprint, b.age_seconds)));
-        list.waiting.dedup_by(|a, b| a.fingerprint == b.fingerprint);
-        list.decisions = Vec::from_iter(
-            decisions
-                .into_iter()
-                .map(|(own, it)| EnrollmentDecision::of(&own, it)),
-        );
-        Ok(reply::json(StatusCode::OK, &list))
     }
+    for answer in asked.join_all().await {
+        match answer {
+            Ok(theirs) => {
+                list.waiting.extend(theirs.waiting);
+                list.overflow |= theirs.overflow;
+            }
+            Err(name) => list.unreachable.push(name),
+        }
+    }
+    let (decisions, joined) = (decisions(&state.records), joined(&state.records));
+    (list.waiting).retain(|it| {
+        !decisions.contains_key(&it.fingerprint) && !joined.contains_key(&it.fingerprint)
+    });
+    (list.waiting)
+        .sort_by(|a, b| (&a.fingerprint, a.age_seconds).cmp(&(&b.fingerprint, b.age_seconds)));
+    list.waiting.dedup_by(|a, b| a.fingerprint == b.fingerprint);
+    list.decisions = Vec::from_iter(
+        decisions
+            .into_iter()
+            .map(|(own, it)| EnrollmentDecision::of(&own, it)),
+    );
+    Ok(reply::json(StatusCode::OK, &list))
+}
 
-    async fn approve(&self, fingerprint: &str) -> Outcome {
-        let (request, (_, key)): (Approval, _) = (self.json()?, self.trust()?);
-        let view = self.view_with(Feature::Approvals).await?;
-        let old = request
-            .replace
-            .as_deref()
-            .map(|it| replaced(&view.state, it))
-            .transpose()?;
-        let record = approval(request, old.as_ref().map(|it| &it.1))?;
-        let (old, voters) = (old.map(|it| it.0), Voters::of(&view));
-        let write = |records: &Records, writes: &mut Transaction| {
-            check_name(records, (fingerprint, &record.name), old.as_deref())?;
-            store(records, writes, fingerprint, &record)?;
-            let evicted = old.as_ref().map(|id| {
-                eviction::request(id, &voters, (records, writes), key, clock::calendar())
-            });
-            evicted.transpose().map_err(not_evicted)
-        };
-        write(
-            &view.state.records,
-            &mut Transaction::new(&view.state.records),
-        )?;
-        let findings = match &old {
-            Some(id) => self.eviction_warnings(&view, id).await?,
-            None => Vec::new(),
-        };
-        let findings = self.review.conclude(findings)?;
-        old.iter().for_each(|it| audit::name_object(it));
-        self.update_records(write).await?;
-        Ok(made(EnrollmentDecision::of(fingerprint, record), findings))
-    }
+async fn approve(call: &Call<'_>, fingerprint: &str) -> Outcome {
+    let (request, (_, key)): (Approval, _) = (call.json()?, super::trust(call)?);
+    let view = volume_data::view_with(call, Feature::Approvals).await?;
+    let old = request
+        .replace
+        .as_deref()
+        .map(|it| replaced(&view.state, it))
+        .transpose()?;
+    let record = approval(request, old.as_ref().map(|it| &it.1))?;
+    let (old, voters) = (old.map(|it| it.0), Voters::of(&view));
+    let write = |records: &Records, writes: &mut Transaction| {
+        check_name(records, (fingerprint, &record.name), old.as_deref())?;
+        store(records, writes, fingerprint, &record)?;
+        let evicted = old
+            .as_ref()
+            .map(|id| eviction::request(id, &voters, (records, writes), key, clock::calendar()));
+        evicted.transpose().map_err(not_evicted)
+    };
+    write(
+        &view.state.records,
+        &mut Transaction::new(&view.state.records),
+    )?;
+    let findings = match &old {
+        Some(id) => warnings::eviction_warnings(call, &view, id).await?,
+        None => Vec::new(),
+    };
+    let findings = call.review.conclude(findings)?;
+    old.iter().for_each(|it| audit::name_object(it));
+    super::update_records(call, write).await?;
+    Ok(made(EnrollmentDecision::of(fingerprint, record), findings))
+}
 
-    async fn reject(&self, fingerprint: &str) -> Outcome {
-        self.view_with(Feature::Approvals).await?;
-        let record = ApprovalRecord {
-            is_rejected: true,
-            expires: after(REJECTION_LIFETIME),
-            ..ApprovalRecord::default()
-        };
-        self.update_records(|records, writes| store(records, writes, fingerprint, &record))
-            .await?;
-        Ok(reply::json(
-            StatusCode::OK,
-            &EnrollmentDecision::of(fingerprint, record),
-        ))
-    }
+async fn reject(call: &Call<'_>, fingerprint: &str) -> Outcome {
+    volume_data::view_with(call, Feature::Approvals).await?;
+    let record = ApprovalRecord {
+        is_rejected: true,
+        expires: after(REJECTION_LIFETIME),
+        ..ApprovalRecord::default()
+    };
+    super::update_records(call, |records, writes| {
+        store(records, writes, fingerprint, &record)
+    })
+    .await?;
+    Ok(reply::json(
+        StatusCode::OK,
+        &EnrollmentDecision::of(fingerprint, record),
+    ))
 }
 
 fn fingerprint(text: &str) -> Result<String, Box<Reply>> {

@@ -16,36 +16,34 @@ use super::{Call, Outcome, problem, refusal};
 /// The services that use each name, oldest first.
 type Users = BTreeMap<String, Vec<String>>;
 
-impl Call<'_> {
-    pub(super) fn hostnames(&self, state: &State) -> Reply {
-        let (sight, users) = (self.sight(), users(state));
-        // ACLs select services by their user, which is unknown for a removed service.
-        let sees_all = [List::ViewFrameworks, List::ViewTasks]
-            .into_iter()
-            .all(|it| sight.sees_all(it));
-        let all = state.records.list::<HostnameRecord>();
-        let visible = all.filter(|(_, it)| sees_all && sight.covers(&it.service));
-        let hostnames = Vec::from_iter(visible.map(|(name, record)| OwnedHostname {
-            hostname: name.to_owned(),
-            owner: record.service,
-            in_use: users.contains_key(name),
-        }));
-        reply::json(StatusCode::OK, &HostnameList { hostnames })
-    }
+pub(super) fn hostnames(call: &Call<'_>, state: &State) -> Reply {
+    let (sight, users) = (call.sight(), users(state));
+    // ACLs select services by their user, which is unknown for a removed service.
+    let sees_all = [List::ViewFrameworks, List::ViewTasks]
+        .into_iter()
+        .all(|it| sight.sees_all(it));
+    let all = state.records.list::<HostnameRecord>();
+    let visible = all.filter(|(_, it)| sees_all && sight.covers(&it.service));
+    let hostnames = Vec::from_iter(visible.map(|(name, record)| OwnedHostname {
+        hostname: name.to_owned(),
+        owner: record.service,
+        in_use: users.contains_key(name),
+    }));
+    reply::json(StatusCode::OK, &HostnameList { hostnames })
+}
 
-    pub(super) async fn release_hostnames(&self, state: &State) -> Outcome {
-        let names = self.json::<HostnameRelease>()?.hostnames;
-        let names = BTreeSet::from_iter(names.iter().map(|it| it.to_ascii_lowercase()));
-        if !state.level().supports(Feature::HostnameOwners) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::HostnameOwners.level(),
-            ))));
-        }
-        let users = users(state);
-        let write = |records: &_, writes: &mut _| release(records, writes, &names, &users);
-        let hostnames = self.update_records(write).await?;
-        Ok(reply::json(StatusCode::OK, &HostnameList { hostnames }))
+pub(super) async fn release_hostnames(call: &Call<'_>, state: &State) -> Outcome {
+    let names = call.json::<HostnameRelease>()?.hostnames;
+    let names = BTreeSet::from_iter(names.iter().map(|it| it.to_ascii_lowercase()));
+    if !state.level().supports(Feature::HostnameOwners) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(
+            Feature::HostnameOwners.level(),
+        ))));
     }
+    let users = users(state);
+    let write = |records: &_, writes: &mut _| release(records, writes, &names, &users);
+    let hostnames = super::update_records(call, write).await?;
+    Ok(reply::json(StatusCode::OK, &HostnameList { hostnames }))
 }
 
 fn users(state: &State) -> Users {

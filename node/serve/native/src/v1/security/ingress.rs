@@ -30,122 +30,125 @@ use super::{Call, Outcome, problem, refusal};
 use crate::ingress::{describe, stored};
 use crate::limits::{INGRESS_RESPONSE_TIMEOUT_MS, INGRESS_SETTINGS_BYTES};
 
-impl Call<'_> {
-    pub(super) async fn ingress(&self, route: IngressRoute) -> Outcome {
-        let mut findings = Vec::new();
-        match route {
-            IngressRoute::Show => {}
-            IngressRoute::Enable => findings = self.enable_ingress(&self.json()?).await?,
-            IngressRoute::Renew => self.renew_certificates(&self.json()?).await?,
-            IngressRoute::SetIssuer(name) => self.set_issuer(&name).await?,
-            IngressRoute::RemoveIssuer(name) => self.remove_issuer(&name).await?,
-            IngressRoute::SetWildcard(name) => self.set_wildcard(&name).await?,
-            IngressRoute::RemoveWildcard(name) => self.remove_wildcard(&name).await?,
-            IngressRoute::Disable => {
-                findings = self
-                    .check_settings(&self.view().await?, Settings::default())
-                    .await?;
-                let disabled = self.update_records(|records, writes| {
-                    if let Some(mut settings) = Settings::of(records) {
-                        settings.is_enabled = false;
-                        writes.put(Settings::NAME, &settings);
-                    }
-                    Ok(())
-                });
-                disabled.await?;
-            }
+pub(super) async fn ingress(call: &Call<'_>, route: IngressRoute) -> Outcome {
+    let mut findings = Vec::new();
+    match route {
+        IngressRoute::Show => {}
+        IngressRoute::Enable => findings = enable_ingress(call, &call.json()?).await?,
+        IngressRoute::Renew => renew_certificates(call, &call.json()?).await?,
+        IngressRoute::SetIssuer(name) => grants::set_issuer(call, &name).await?,
+        IngressRoute::RemoveIssuer(name) => grants::remove_issuer(call, &name).await?,
+        IngressRoute::SetWildcard(name) => grants::set_wildcard(call, &name).await?,
+        IngressRoute::RemoveWildcard(name) => grants::remove_wildcard(call, &name).await?,
+        IngressRoute::Disable => {
+            findings = consequences_of(call, &call.view().await?, Settings::default()).await?;
+            let disabled = super::update_records(call, |records, writes| {
+                if let Some(mut settings) = Settings::of(records) {
+                    settings.is_enabled = false;
+                    writes.put(Settings::NAME, &settings);
+                }
+                Ok(())
+            });
+            disabled.await?;
         }
-        let (api, sight) = (Arc::clone(self.api), self.sight());
-        self.written(self.view().await?, move |view| {
-            let result = describe(&api, &view.state, &sight);
-            Reviewed { result, findings }
-        })
-        .await
     }
+    let (api, sight) = (Arc::clone(call.api), call.sight());
+    call.written(call.view().await?, move |view| {
+        let result = describe(&api, &view.state, &sight);
+        Reviewed { result, findings }
+    })
+    .await
+}
 
-    async fn check_settings(&self, view: &View, new: Settings) -> Result<Vec<Warning>, Box<Reply>> {
-        let change = Change {
-            ingress: Some(new),
-            ..Change::default()
+async fn consequences_of(
+    call: &Call<'_>,
+    view: &View,
+    new: Settings,
+) -> Result<Vec<Warning>, Box<Reply>> {
+    let change = Change {
+        ingress: Some(new),
+        ..Change::default()
+    };
+    call.check(view, change).await
+}
+
+async fn enable_ingress(
+    call: &Call<'_>,
+    change: &IngressChange,
+) -> Result<Vec<Warning>, Box<Reply>> {
+    let view = call.view().await?;
+    let state = &view.state;
+    let has_key = call.api.secrets_key().is_some();
+    let wanted = |records: &Records| {
+        let new = changed(stored(records), change.clone(), call.api.secrets_key())
+            .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+        check_level(state, Feature::Ingress, &new)?;
+        if new.acme.is_some() && !has_key {
+            super::trust(call)?;
+        }
+        publishing::check_ingress(call.api, state, &new)
+            .map_err(|it| problem(StatusCode::CONFLICT, it.error, it.hint))?;
+        Ok::<_, Box<Reply>>(new)
+    };
+    let findings = consequences_of(call, &view, wanted(&state.records)?).await?;
+    let enabled = super::update_records(call, |records, writes| {
+        let (old, new) = (stored(records), wanted(records)?);
+        if records.get::<PrivateCa>(PrivateCa::NAME).is_none() {
+            create_private_ca(call, writes)?;
+        }
+        store(records, writes, &old, &new);
+        Ok(())
+    });
+    enabled.await.map(|()| findings)
+}
+
+/// Does nothing in a cluster without a key.
+fn create_private_ca(call: &Call<'_>, writes: &mut Transaction) -> Result<(), Box<Reply>> {
+    if let Some(key) = call.api.secrets_key() {
+        let ca = PrivateCa::create(key)
+            .map_err(|why| problem(StatusCode::INTERNAL_SERVER_ERROR, why, ""))?;
+        writes.put(PrivateCa::NAME, &ca);
+    }
+    Ok(())
+}
+
+async fn renew_certificates(call: &Call<'_>, renewal: &IngressRenewal) -> Result<(), Box<Reply>> {
+    let Some(inventory) = Inventory::of(&call.view().await?.state, None, now()) else {
+        return Err(problem(
+            StatusCode::CONFLICT,
+            "the ingress is disabled",
+            "run `shoal ingress enable`",
+        ));
+    };
+    if call.api.secrets_key().is_none() {
+        super::trust(call)?;
+    }
+    let mut subjects: Vec<&str> = Vec::new();
+    for name in &renewal.hostnames {
+        let is_issued = |it: &Host| {
+            it.name.eq_ignore_ascii_case(name) && !matches!(it.source, Source::Secret(_))
         };
-        self.check(view, change).await
+        if !inventory.hosts.iter().any(is_issued) {
+            let error = format!("the ingress issues no certificate for '{name:.253}'");
+            let hint = "`shoal ingress status` lists the host names; `shoal secret set` replaces a `tls_secret`";
+            return Err(problem(StatusCode::NOT_FOUND, error, hint));
+        }
+        let hosts = inventory.hosts.iter().filter(|it| is_issued(it));
+        subjects.extend(hosts.map(|it| it.subject.as_str()));
     }
-
-    async fn enable_ingress(&self, change: &IngressChange) -> Result<Vec<Warning>, Box<Reply>> {
-        let view = self.view().await?;
-        let state = &view.state;
-        let has_key = self.api.secrets_key().is_some();
-        let wanted = |records: &Records| {
-            let new = changed(stored(records), change.clone(), self.api.secrets_key())
-                .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
-            check_level(state, Feature::Ingress, &new)?;
-            if new.acme.is_some() && !has_key {
-                self.trust()?;
+    let requested = super::update_records(call, |records, writes| {
+        if renewal.ca {
+            create_private_ca(call, writes)?;
+        }
+        for (name, mut record) in records.list::<HostRecord>() {
+            if subjects.contains(&name) || (renewal.ca && record.is_private()) {
+                record.request_renewal();
+                writes.put(name, &record);
             }
-            publishing::check_ingress(self.api, state, &new)
-                .map_err(|it| problem(StatusCode::CONFLICT, it.error, it.hint))?;
-            Ok::<_, Box<Reply>>(new)
-        };
-        let findings = self.check_settings(&view, wanted(&state.records)?).await?;
-        let enabled = self.update_records(|records, writes| {
-            let (old, new) = (stored(records), wanted(records)?);
-            if records.get::<PrivateCa>(PrivateCa::NAME).is_none() {
-                self.create_private_ca(writes)?;
-            }
-            store(records, writes, &old, &new);
-            Ok(())
-        });
-        enabled.await.map(|()| findings)
-    }
-
-    /// Does nothing in a cluster without a key.
-    fn create_private_ca(&self, writes: &mut Transaction) -> Result<(), Box<Reply>> {
-        if let Some(key) = self.api.secrets_key() {
-            let ca = PrivateCa::create(key)
-                .map_err(|why| problem(StatusCode::INTERNAL_SERVER_ERROR, why, ""))?;
-            writes.put(PrivateCa::NAME, &ca);
         }
         Ok(())
-    }
-
-    async fn renew_certificates(&self, renewal: &IngressRenewal) -> Result<(), Box<Reply>> {
-        let Some(inventory) = Inventory::of(&self.view().await?.state, None, now()) else {
-            return Err(problem(
-                StatusCode::CONFLICT,
-                "the ingress is disabled",
-                "run `shoal ingress enable`",
-            ));
-        };
-        if self.api.secrets_key().is_none() {
-            self.trust()?;
-        }
-        let mut subjects: Vec<&str> = Vec::new();
-        for name in &renewal.hostnames {
-            let is_issued = |it: &Host| {
-                it.name.eq_ignore_ascii_case(name) && !matches!(it.source, Source::Secret(_))
-            };
-            if !inventory.hosts.iter().any(is_issued) {
-                let error = format!("the ingress issues no certificate for '{name:.253}'");
-                let hint = "`shoal ingress status` lists the host names; `shoal secret set` replaces a `tls_secret`";
-                return Err(problem(StatusCode::NOT_FOUND, error, hint));
-            }
-            let hosts = inventory.hosts.iter().filter(|it| is_issued(it));
-            subjects.extend(hosts.map(|it| it.subject.as_str()));
-        }
-        let requested = self.update_records(|records, writes| {
-            if renewal.ca {
-                self.create_private_ca(writes)?;
-            }
-            for (name, mut record) in records.list::<HostRecord>() {
-                if subjects.contains(&name) || (renewal.ca && record.is_private()) {
-                    record.request_renewal();
-                    writes.put(name, &record);
-                }
-            }
-            Ok(())
-        });
-        requested.await
-    }
+    });
+    requested.await
 }
 
 /// Refuses a feature that the cluster's level lacks, and the settings that masters of that level would drop.

@@ -17,78 +17,75 @@ use shoal_serve_core::route::security::JoinTokenRoute;
 use shoal_v1::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 
 use super::{Call, Outcome, pki_problem, problem, refusal};
+use crate::v1::volume_data;
 
-impl Call<'_> {
-    pub(super) async fn join_tokens(&self, route: JoinTokenRoute) -> Outcome {
-        match route {
-            JoinTokenRoute::List => self.list_join_tokens().await,
-            JoinTokenRoute::Create => self.create_join_token().await,
-            JoinTokenRoute::Revoke(id) => self.revoke_join_token(&id).await,
+pub(super) async fn join_tokens(call: &Call<'_>, route: JoinTokenRoute) -> Outcome {
+    match route {
+        JoinTokenRoute::List => list_join_tokens(call).await,
+        JoinTokenRoute::Create => create_join_token(call).await,
+        JoinTokenRoute::Revoke(id) => revoke_join_token(call, &id).await,
+    }
+}
+
+/// Needs no trust store: `shoal cluster init` asks a master without one whether its cluster has a CA.
+async fn list_join_tokens(call: &Call<'_>) -> Outcome {
+    let (view, now) = (call.view().await?, clock::calendar());
+    authority(&view.state.records)?;
+    let records = view.state.records.list::<JoinTokenRecord>();
+    let valid = records.filter(|(_, record)| !is_expired(record, now));
+    let mut tokens: Vec<_> = valid.map(|(id, it)| JoinTokenInfo::of(id, &it)).collect();
+    tokens.sort_by_key(|token| token.expires);
+    Ok(reply::json(StatusCode::OK, &JoinTokenList { tokens }))
+}
+
+async fn create_join_token(call: &Call<'_>) -> Outcome {
+    super::trust(call)?;
+    let terms = terms(call.json()?).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+    let feature = Feature::KnownMembers;
+    if terms.roles == NodeRoles::default() && !call.view().await?.state.level().supports(feature) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))));
+    }
+    if terms.needs_approval {
+        volume_data::view_with(call, Feature::Approvals).await?;
+    }
+    let created = super::update_records(call, |records, transaction| {
+        let now = clock::calendar();
+        if !make_room(records, transaction, now) {
+            let error = format!(
+                "the cluster has {} join tokens",
+                shoal_auth::limits::JOIN_TOKENS
+            );
+            return Err(problem(StatusCode::CONFLICT, error, "revoke one"));
         }
-    }
-
-    /// Needs no trust store: `shoal cluster init` asks a master without one whether its cluster has a CA.
-    async fn list_join_tokens(&self) -> Outcome {
-        let (view, now) = (self.view().await?, clock::calendar());
-        authority(&view.state.records)?;
-        let records = view.state.records.list::<JoinTokenRecord>();
-        let valid = records.filter(|(_, record)| !is_expired(record, now));
-        let mut tokens: Vec<_> = valid.map(|(id, it)| JoinTokenInfo::of(id, &it)).collect();
-        tokens.sort_by_key(|token| token.expires);
-        Ok(reply::json(StatusCode::OK, &JoinTokenList { tokens }))
-    }
-
-    async fn create_join_token(&self) -> Outcome {
-        self.trust()?;
-        let terms = terms(self.json()?).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
-        let feature = Feature::KnownMembers;
-        if terms.roles == NodeRoles::default()
-            && !self.view().await?.state.level().supports(feature)
-        {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))));
+        let masters = enroll::masters(&call.api.board, records);
+        let masters: Vec<_> = masters.into_iter().map(|master| master.peer).collect();
+        // A new master commits its certificate authority just after it is elected.
+        if masters.is_empty() || Authority::of(records).is_err() {
+            let hint = "retry in a moment";
+            return Err(Box::new(reply::unchanged("the master is starting", hint)));
         }
-        if terms.needs_approval {
-            self.view_with(Feature::Approvals).await?;
-        }
-        let created = self.update_records(|records, transaction| {
-            let now = clock::calendar();
-            if !make_room(records, transaction, now) {
-                let error = format!(
-                    "the cluster has {} join tokens",
-                    shoal_auth::limits::JOIN_TOKENS
-                );
-                return Err(problem(StatusCode::CONFLICT, error, "revoke one"));
-            }
-            let masters = enroll::masters(&self.api.board, records);
-            let masters: Vec<_> = masters.into_iter().map(|master| master.peer).collect();
-            // A new master commits its certificate authority just after it is elected.
-            if masters.is_empty() || Authority::of(records).is_err() {
-                let hint = "retry in a moment";
-                return Err(Box::new(reply::unchanged("the master is starting", hint)));
-            }
-            let created = JoinToken::create(&authority(records)?, masters, &terms, now);
-            let (token, record) = created.map_err(pki_problem)?;
-            transaction.put(token.credential.id(), &record);
-            Ok(CreatedJoinToken {
-                info: JoinTokenInfo::of(token.credential.id(), &record),
-                token: token.text(),
-            })
-        });
-        Ok(reply::json(StatusCode::CREATED, &created.await?))
-    }
+        let created = JoinToken::create(&authority(records)?, masters, &terms, now);
+        let (token, record) = created.map_err(pki_problem)?;
+        transaction.put(token.credential.id(), &record);
+        Ok(CreatedJoinToken {
+            info: JoinTokenInfo::of(token.credential.id(), &record),
+            token: token.text(),
+        })
+    });
+    Ok(reply::json(StatusCode::CREATED, &created.await?))
+}
 
-    async fn revoke_join_token(&self, id: &str) -> Outcome {
-        self.trust()?;
-        let revoked = self.update_records(|records, transaction| {
-            let record = records.get::<JoinTokenRecord>(id).ok_or_else(|| {
-                let hint = "`shoal cluster token list` shows the ids";
-                problem(StatusCode::NOT_FOUND, "no join token has this id", hint)
-            })?;
-            transaction.delete::<JoinTokenRecord>(id);
-            Ok(JoinTokenInfo::of(id, &record))
-        });
-        Ok(reply::json(StatusCode::OK, &revoked.await?))
-    }
+async fn revoke_join_token(call: &Call<'_>, id: &str) -> Outcome {
+    super::trust(call)?;
+    let revoked = super::update_records(call, |records, transaction| {
+        let record = records.get::<JoinTokenRecord>(id).ok_or_else(|| {
+            let hint = "`shoal cluster token list` shows the ids";
+            problem(StatusCode::NOT_FOUND, "no join token has this id", hint)
+        })?;
+        transaction.delete::<JoinTokenRecord>(id);
+        Ok(JoinTokenInfo::of(id, &record))
+    });
+    Ok(reply::json(StatusCode::OK, &revoked.await?))
 }
 
 fn authority(records: &Records) -> Result<Authority, Box<Reply>> {

@@ -38,201 +38,209 @@ use super::{Call, Outcome, problem};
 /// How many references the refusal of a deletion names.
 const NAMED_REFERENCES: usize = 5;
 
-impl Call<'_> {
-    pub(super) async fn secrets(&self, route: SecretRoute) -> Outcome {
-        let key = self.secrets_key()?;
-        let name = |how, text: &str| -> Result<SecretName, Box<Reply>> {
-            let name = parse(text)?;
-            allowed(self.caller.may_use_secret(how, name.as_str()))?;
-            Ok(name)
-        };
-        match route {
-            SecretRoute::List => self.list_secrets().await,
-            SecretRoute::Get(text) => self.get_secret(key, &name(Read, &text)?).await,
-            SecretRoute::Users(text) => self.secret_users(name(List, &text)?).await,
-            SecretRoute::Set(text) => self.set_secret(key, &name(Write, &text)?).await,
-            SecretRoute::Delete(text) => self.delete_secret(&name(Write, &text)?).await,
+pub(super) async fn secrets(call: &Call<'_>, route: SecretRoute) -> Outcome {
+    let key = secrets_key(call)?;
+    let name = |how, text: &str| -> Result<SecretName, Box<Reply>> {
+        let name = parse(text)?;
+        allowed(call.caller.may_use_secret(how, name.as_str()))?;
+        Ok(name)
+    };
+    match route {
+        SecretRoute::List => list_secrets(call).await,
+        SecretRoute::Get(text) => get_secret(call, key, &name(Read, &text)?).await,
+        SecretRoute::Users(text) => secret_users(call, name(List, &text)?).await,
+        SecretRoute::Set(text) => set_secret(call, key, &name(Write, &text)?).await,
+        SecretRoute::Delete(text) => delete_secret(call, &name(Write, &text)?).await,
+    }
+}
+
+pub(super) fn secrets_key<'a>(call: &Call<'a>) -> Result<&'a ClusterKey, Box<Reply>> {
+    call.api
+        .dev_secrets_key
+        .get()
+        .map_or_else(|| Ok(super::trust(call)?.1), Ok)
+}
+
+/// Adds a new value to a transaction, if the caller may set it. Returns it with the version that a rollback restores.
+pub(in crate::v1) fn write_secret(
+    call: &Call<'_>,
+    state: &State,
+    records: &Records,
+    (name, value): (&str, &SecretValue),
+    transaction: &mut Transaction,
+) -> Result<(Summary, Option<u64>), Box<Reply>> {
+    let (key, name) = (secrets_key(call)?, parse(name)?);
+    allowed(call.caller.may_use_secret(Write, name.as_str()))?;
+    if Authority::of(records).is_ok_and(|authority| !authority.accepts(key)) {
+        let error = "this master has the wrong cluster key, and is stopping";
+        return Err(Box::new(reply::unchanged(error, "try another master")));
+    }
+    let stored = store::set(records, transaction, key, &name, value, clock::calendar())
+        .map_err(rejection)?;
+    let has_fallback = stored.version > 1 && state.level().supports(Feature::SecretFallback);
+    let replaced = has_fallback.then(|| stored.version - 1);
+    Ok((stored, replaced))
+}
+
+async fn list_secrets(call: &Call<'_>) -> Outcome {
+    let prefix = call.parameter("prefix").unwrap_or_default();
+    let prefix = Some(prefix.trim_end_matches('/')).filter(|prefix| !prefix.is_empty());
+    let prefix = prefix.map(parse).transpose()?;
+    let paging = Paging::of(call.query)?;
+    let is_wanted = |name: &SecretName| {
+        prefix.as_ref().is_none_or(|it| name.is_under(it))
+            && call.caller.may_use_secret(List, name.as_str()).is_ok()
+            && paging.matches(&[name.as_str()])
+    };
+    let view = call.view().await?;
+    let secrets = store::list(&view.state.records).filter(|secret| is_wanted(&secret.name));
+    let (secrets, total) = paging.page(secrets);
+    Ok(document(&Listing { secrets, total }))
+}
+
+/// A secret that does not exist can have users too.
+async fn secret_users(call: &Call<'_>, name: SecretName) -> Outcome {
+    let (paging, prefix) = (Paging::of(call.query)?, call.caller.prefix().cloned());
+    call.written(call.view().await?, move |view| {
+        let all = users(&view.state, &name).into_iter();
+        let (visible, hidden): (Vec<_>, Vec<_>) =
+            all.partition(|it| is_visible(it, prefix.as_ref()));
+        let named = visible.iter().map(describe);
+        let (users, total) = paging.page(named.filter(|it| paging.matches(&[&it.name])));
+        SecretUsers {
+            users,
+            total,
+            hidden: hidden.len(),
         }
-    }
+    })
+    .await
+}
 
-    pub(super) fn secrets_key(&self) -> Result<&ClusterKey, Box<Reply>> {
-        self.api
-            .dev_secrets_key
-            .get()
-            .map_or_else(|| Ok(self.trust()?.1), Ok)
-    }
+async fn get_secret(call: &Call<'_>, key: &ClusterKey, name: &SecretName) -> Outcome {
+    let version = call.parameter("version").map(|text| text.parse());
+    let version = version.transpose().map_err(|_| {
+        let hint = "omit it for the latest version";
+        problem(StatusCode::BAD_REQUEST, "version is not a number", hint)
+    })?;
+    let view = call.view().await?;
+    let revealed = store::get(&view.state.records, key, name, version);
+    Ok(document(&revealed.map_err(rejection)?))
+}
 
-    /// Adds a new value to a transaction, if the caller may set it. Returns it with the version that a rollback restores.
-    pub(in crate::v1) fn write_secret(
-        &self,
-        state: &State,
-        records: &Records,
-        (name, value): (&str, &SecretValue),
-        transaction: &mut Transaction,
-    ) -> Result<(Summary, Option<u64>), Box<Reply>> {
-        let (key, name) = (self.secrets_key()?, parse(name)?);
-        allowed(self.caller.may_use_secret(Write, name.as_str()))?;
-        if Authority::of(records).is_ok_and(|authority| !authority.accepts(key)) {
-            let error = "this master has the wrong cluster key, and is stopping";
-            return Err(Box::new(reply::unchanged(error, "try another master")));
-        }
-        let stored = store::set(records, transaction, key, &name, value, clock::calendar())
-            .map_err(rejection)?;
-        let has_fallback = stored.version > 1 && state.level().supports(Feature::SecretFallback);
-        let replaced = has_fallback.then(|| stored.version - 1);
-        Ok((stored, replaced))
-    }
-
-    async fn list_secrets(&self) -> Outcome {
-        let prefix = self.parameter("prefix").unwrap_or_default();
-        let prefix = Some(prefix.trim_end_matches('/')).filter(|prefix| !prefix.is_empty());
-        let prefix = prefix.map(parse).transpose()?;
-        let paging = Paging::of(self.query)?;
-        let is_wanted = |name: &SecretName| {
-            prefix.as_ref().is_none_or(|it| name.is_under(it))
-                && self.caller.may_use_secret(List, name.as_str()).is_ok()
-                && paging.matches(&[name.as_str()])
-        };
-        let view = self.view().await?;
-        let secrets = store::list(&view.state.records).filter(|secret| is_wanted(&secret.name));
-        let (secrets, total) = paging.page(secrets);
-        Ok(document(&Listing { secrets, total }))
-    }
-
-    /// A secret that does not exist can have users too.
-    async fn secret_users(&self, name: SecretName) -> Outcome {
-        let (paging, prefix) = (Paging::of(self.query)?, self.caller.prefix().cloned());
-        self.written(self.view().await?, move |view| {
-            let all = users(&view.state, &name).into_iter();
-            let (visible, hidden): (Vec<_>, Vec<_>) =
-                all.partition(|it| is_visible(it, prefix.as_ref()));
-            let named = visible.iter().map(describe);
-            let (users, total) = paging.page(named.filter(|it| paging.matches(&[&it.name])));
-            SecretUsers {
-                users,
-                total,
-                hidden: hidden.len(),
-            }
-        })
-        .await
-    }
-
-    async fn get_secret(&self, key: &ClusterKey, name: &SecretName) -> Outcome {
-        let version = self.parameter("version").map(|text| text.parse());
-        let version = version.transpose().map_err(|_| {
-            let hint = "omit it for the latest version";
-            problem(StatusCode::BAD_REQUEST, "version is not a number", hint)
-        })?;
-        let view = self.view().await?;
-        let revealed = store::get(&view.state.records, key, name, version);
-        Ok(document(&revealed.map_err(rejection)?))
-    }
-
-    async fn set_secret(&self, key: &ClusterKey, name: &SecretName) -> Outcome {
-        // The parser's message is dropped, because it may quote the value.
-        let NewValue { value } = serde_json::from_slice(self.body).map_err(|_| {
-            let why = format!("the body does not contain a value for secret {name}");
-            problem(StatusCode::BAD_REQUEST, why, r#"send {"value": "BASE64"}"#)
-        })?;
-        let view = self.ask_for_view(Request::Read).await?;
-        let stored = self.update_records(|records, transaction| {
-            let (stored, replaced) =
-                self.write_secret(&view.state, records, (name.as_str(), &value), transaction)?;
-            restarts::request(
-                &view.state.services,
-                records,
-                (name.as_str(), replaced),
-                transaction,
-            );
-            Ok(stored)
-        });
-        let summary = stored.await?;
-        let open = unprotected(&view.state.records, name);
-        let mut warnings = Vec::from_iter(
-            open.map(|it| Warning::new(Code::NotEnforced, it).about(Kind::Secret, name)),
-        );
-        warnings.extend(self.hiding_files(&view.state, name));
-        let is_for_ingress = view
-            .state
-            .services
-            .services()
-            .any(|(_, row)| ingress_uses(&row.spec, name));
-        // The secret is stored, so a failed read does not fail the request.
-        if is_for_ingress && let Ok(after) = self.ask_for_view(Request::Read).await {
-            warnings.extend(self.ingress_warnings(&after.state, key, name));
-        }
-        Ok(document(&Stored {
-            summary,
-            warnings: shoal_v1::warning::messages(&warnings),
-            findings: warnings,
-        }))
-    }
-
-    /// Warns of the agents that have reported a file of this name.
-    fn hiding_files(&self, state: &State, name: &SecretName) -> Option<Warning> {
-        let reports = self.api.routes.secret_files.by_node();
-        let agents = reports.iter().filter_map(|(node, files)| {
-            let row = state.offers.agent(state.offers.agent_of(*node)?)?;
-            Some((row.info.name.as_str(), &files[..]))
-        });
-        Some(Warning::new(Code::SecretHidden, hidden_on(agents, name)?).about(Kind::Secret, name))
-    }
-
-    /// Why visible hosts and routes cannot use the latest version of a secret.
-    fn ingress_warnings(&self, state: &State, key: &ClusterKey, name: &SecretName) -> Vec<Warning> {
-        let (sight, passwords) = (self.sight(), Passwords::of(state, Some(key)));
-        let inventory = Inventory::of(state, Some(key), now());
-        let hosts = shoal_status::ingress::hosts(inventory.as_ref(), state, &sight);
-        let certificates = hosts.iter().filter_map(|it| {
-            let message = rejected_certificate(it, name)?;
-            Some(Warning::new(Code::CertificateMissing, message).about(Kind::Route, &it.name))
-        });
-        let services = state.services.services();
-        let visible = services.filter(|(id, row)| sight.service(id, &row.spec));
-        let routes = visible.filter_map(|(id, row)| {
-            let files = references::password_files(&row.spec);
-            let mut own = files.iter().filter(|it| is_name(it, name));
-            let why = own.find_map(|it| passwords.error(&row.spec, it))?;
-            let message = format!("a route of {id} answers 503: {why}");
-            Some(Warning::new(Code::RouteUnavailable, message).about_service(id))
-        });
-        routes.chain(certificates).collect()
-    }
-
-    async fn delete_secret(&self, name: &SecretName) -> Outcome {
-        let view = self.ask_for_view(Request::Read).await?;
-        let users = match self.parameter("force").as_deref() == Some("true") {
-            true => Vec::new(),
-            false => users(&view.state, name),
-        };
-        let delete = |records: &Records, transaction: &mut Transaction| {
-            let deleted = store::delete(records, transaction, name).map_err(rejection)?;
-            match users.is_empty() {
-                true => Ok(deleted),
-                false => Err(in_use(name, &users, self.caller.prefix())),
-            }
-        };
-        delete(
-            &view.state.records,
-            &mut Transaction::new(&view.state.records),
+async fn set_secret(call: &Call<'_>, key: &ClusterKey, name: &SecretName) -> Outcome {
+    // The parser's message is dropped, because it may quote the value.
+    let NewValue { value } = serde_json::from_slice(call.body).map_err(|_| {
+        let why = format!("the body does not contain a value for secret {name}");
+        problem(StatusCode::BAD_REQUEST, why, r#"send {"value": "BASE64"}"#)
+    })?;
+    let view = call.ask_for_view(Request::Read).await?;
+    let stored = super::update_records(call, |records, transaction| {
+        let (stored, replaced) = write_secret(
+            call,
+            &view.state,
+            records,
+            (name.as_str(), &value),
+            transaction,
         )?;
-        let change = Change {
-            secrets: [(name.to_string(), false)].into(),
-            ..Change::default()
-        };
-        let mut warnings = self
-            .review
-            .analyze(self.api, self.caller, &view, change)
-            .await?;
-        warnings.extend(self.hiding_files(&view.state, name));
-        let warnings = self.review.conclude(warnings)?;
-        let summary = self.update_records(delete).await?;
-        Ok(document(&Stored {
-            summary,
-            warnings: shoal_v1::warning::messages(&warnings),
-            findings: warnings,
-        }))
+        restarts::request(
+            &view.state.services,
+            records,
+            (name.as_str(), replaced),
+            transaction,
+        );
+        Ok(stored)
+    });
+    let summary = stored.await?;
+    let open = unprotected(&view.state.records, name);
+    let mut warnings = Vec::from_iter(
+        open.map(|it| Warning::new(Code::NotEnforced, it).about(Kind::Secret, name)),
+    );
+    warnings.extend(hiding_files(call, &view.state, name));
+    let is_for_ingress = view
+        .state
+        .services
+        .services()
+        .any(|(_, row)| ingress_uses(&row.spec, name));
+    // The secret is stored, so a failed read does not fail the request.
+    if is_for_ingress && let Ok(after) = call.ask_for_view(Request::Read).await {
+        warnings.extend(ingress_warnings(call, &after.state, key, name));
     }
+    Ok(document(&Stored {
+        summary,
+        warnings: shoal_v1::warning::messages(&warnings),
+        findings: warnings,
+    }))
+}
+
+/// Warns of the agents that have reported a file of this name.
+fn hiding_files(call: &Call<'_>, state: &State, name: &SecretName) -> Option<Warning> {
+    let reports = call.api.routes.secret_files.by_node();
+    let agents = reports.iter().filter_map(|(node, files)| {
+        let row = state.offers.agent(state.offers.agent_of(*node)?)?;
+        Some((row.info.name.as_str(), &files[..]))
+    });
+    Some(Warning::new(Code::SecretHidden, hidden_on(agents, name)?).about(Kind::Secret, name))
+}
+
+/// Why visible hosts and routes cannot use the latest version of a secret.
+fn ingress_warnings(
+    call: &Call<'_>,
+    state: &State,
+    key: &ClusterKey,
+    name: &SecretName,
+) -> Vec<Warning> {
+    let (sight, passwords) = (call.sight(), Passwords::of(state, Some(key)));
+    let inventory = Inventory::of(state, Some(key), now());
+    let hosts = shoal_status::ingress::hosts(inventory.as_ref(), state, &sight);
+    let certificates = hosts.iter().filter_map(|it| {
+        let message = rejected_certificate(it, name)?;
+        Some(Warning::new(Code::CertificateMissing, message).about(Kind::Route, &it.name))
+    });
+    let services = state.services.services();
+    let visible = services.filter(|(id, row)| sight.service(id, &row.spec));
+    let routes = visible.filter_map(|(id, row)| {
+        let files = references::password_files(&row.spec);
+        let mut own = files.iter().filter(|it| is_name(it, name));
+        let why = own.find_map(|it| passwords.error(&row.spec, it))?;
+        let message = format!("a route of {id} answers 503: {why}");
+        Some(Warning::new(Code::RouteUnavailable, message).about_service(id))
+    });
+    routes.chain(certificates).collect()
+}
+
+async fn delete_secret(call: &Call<'_>, name: &SecretName) -> Outcome {
+    let view = call.ask_for_view(Request::Read).await?;
+    let users = match call.parameter("force").as_deref() == Some("true") {
+        true => Vec::new(),
+        false => users(&view.state, name),
+    };
+    let delete = |records: &Records, transaction: &mut Transaction| {
+        let deleted = store::delete(records, transaction, name).map_err(rejection)?;
+        match users.is_empty() {
+            true => Ok(deleted),
+            false => Err(in_use(name, &users, call.caller.prefix())),
+        }
+    };
+    delete(
+        &view.state.records,
+        &mut Transaction::new(&view.state.records),
+    )?;
+    let change = Change {
+        secrets: [(name.to_string(), false)].into(),
+        ..Change::default()
+    };
+    let mut warnings = call
+        .review
+        .analyze(call.api, call.caller, &view, change)
+        .await?;
+    warnings.extend(hiding_files(call, &view.state, name));
+    let warnings = call.review.conclude(warnings)?;
+    let summary = super::update_records(call, delete).await?;
+    Ok(document(&Stored {
+        summary,
+        warnings: shoal_v1::warning::messages(&warnings),
+        findings: warnings,
+    }))
 }
 
 /// What refers to a secret. A lane without an agent and a definition without a site exist only as records.

@@ -31,6 +31,7 @@ use shoal_v1::sso::{
 use shoal_v1::tokens::CreatedToken;
 use shoal_v1::warning::{Code, Warning};
 
+use super::warnings;
 use super::{Call, Outcome, problem, refusal, tokens};
 
 /// What a master keeps in memory.
@@ -76,244 +77,241 @@ pub(in crate::v1) fn failures(api: &Api) -> Vec<String> {
     failing.collect()
 }
 
-impl Call<'_> {
-    pub(super) async fn sso(&self, route: SsoRoute) -> Outcome {
-        match route {
-            SsoRoute::Options => {
-                let all = applied_providers(self.api).into_iter();
-                let for_people = all.filter(|it| it.settings.client_id.is_some());
-                let providers = for_people.map(|it| it.name).collect();
-                Ok(ok(&SignInOptions { providers }))
-            }
-            SsoRoute::SignIn(step) => self.sign_in(step).await,
-            SsoRoute::SignOut => self.sign_out().await,
-            SsoRoute::Settings => {
-                let view = self.view().await?;
-                let providers = store::providers(&view.state.records).into_iter();
-                Ok(ok(&SsoSettings {
-                    providers: providers.map(|it| (it.name, it.settings)).collect(),
-                    rules: store::rules(&view.state.records),
-                }))
-            }
-            SsoRoute::SetProvider(name) => self.set_provider(&name).await,
-            SsoRoute::TestRules(name) => self.test_rules(&name).await,
-            SsoRoute::RemoveProvider(name) => {
-                self.admit_sso_change("provider", &name).await?;
-                self.change_sso(Vec::new(), |all, writes| {
-                    store::remove_provider(all, writes, &name)
-                })
-                .await
-            }
-            SsoRoute::SetRule(name) => {
-                self.admit_sso_change("rule", &name).await?;
-                let rule: SsoRule = self.json()?;
-                // A rule can grant exactly what a token can have.
-                tokens::record(rules::token_request(&name, &rule), &Token::generate(), 0)
-                    .map_err(invalid)?;
-                let findings = rules::admits_other_owners(&rule).then(|| {
-                    let message = format!("the subject of rule {name} also admits other owners whose names start the same way");
-                    Warning::new(Code::RuleTooBroad, message).with_remedy(
-                        "write the owner's whole name before `/` or `@`, or require its id, as in `--claim repository_id=123456`",
-                    )
-                });
-                self.change_sso(Vec::from_iter(findings), |all, writes| {
-                    store::set_rule(all, writes, &name, &rule)
-                })
-                .await
-            }
-            SsoRoute::RemoveRule(name) => {
-                self.admit_sso_change("rule", &name).await?;
-                self.change_sso(Vec::new(), |all, writes| {
-                    store::remove_rule(all, writes, &name)
-                })
-                .await
-            }
+pub(super) async fn sso(call: &Call<'_>, route: SsoRoute) -> Outcome {
+    match route {
+        SsoRoute::Options => {
+            let all = applied_providers(call.api).into_iter();
+            let for_people = all.filter(|it| it.settings.client_id.is_some());
+            let providers = for_people.map(|it| it.name).collect();
+            Ok(ok(&SignInOptions { providers }))
+        }
+        SsoRoute::SignIn(step) => sign_in(call, step).await,
+        SsoRoute::SignOut => sign_out(call).await,
+        SsoRoute::Settings => {
+            let view = call.view().await?;
+            let providers = store::providers(&view.state.records).into_iter();
+            Ok(ok(&SsoSettings {
+                providers: providers.map(|it| (it.name, it.settings)).collect(),
+                rules: store::rules(&view.state.records),
+            }))
+        }
+        SsoRoute::SetProvider(name) => set_provider(call, &name).await,
+        SsoRoute::TestRules(name) => test_rules(call, &name).await,
+        SsoRoute::RemoveProvider(name) => {
+            admit_sso_change(call, "provider", &name).await?;
+            change_sso(call, Vec::new(), |all, writes| {
+                store::remove_provider(all, writes, &name)
+            })
+            .await
+        }
+        SsoRoute::SetRule(name) => {
+            admit_sso_change(call, "rule", &name).await?;
+            let rule: SsoRule = call.json()?;
+            // A rule can grant exactly what a token can have.
+            tokens::record(rules::token_request(&name, &rule), &Token::generate(), 0)
+                .map_err(invalid)?;
+            let findings = rules::admits_other_owners(&rule).then(|| {
+                let message = format!("the subject of rule {name} also admits other owners whose names start the same way");
+                Warning::new(Code::RuleTooBroad, message).with_remedy(
+                    "write the owner's whole name before `/` or `@`, or require its id, as in `--claim repository_id=123456`",
+                )
+            });
+            change_sso(call, Vec::from_iter(findings), |all, writes| {
+                store::set_rule(all, writes, &name, &rule)
+            })
+            .await
+        }
+        SsoRoute::RemoveRule(name) => {
+            admit_sso_change(call, "rule", &name).await?;
+            change_sso(call, Vec::new(), |all, writes| {
+                store::remove_rule(all, writes, &name)
+            })
+            .await
         }
     }
+}
 
-    async fn set_provider(&self, name: &str) -> Outcome {
-        self.admit_sso_change("provider", name).await?;
-        let new = Provider::new(name, self.json()?, self.trust()?.1).map_err(explain)?;
-        let (state, feature) = (self.view().await?.state, Feature::ProviderOptions);
-        if new.settings.has_options() && !state.level().supports(feature) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))));
-        }
-        let probed = provider::probe(&new).await;
-        probed.map_err(|error| invalid(error.to_string()))?;
-        let old = store::providers(&state.records)
-            .into_iter()
-            .filter(|it| it.name == name);
-        let findings = old.flat_map(|it| new.dropped_secrets(&it)).map(|client| {
-            let message = format!("provider {name} no longer has the secret of client {client}");
-            Warning::new(Code::ClientSecretDropped, message).with_remedy(
-                "unless the client is public now, set the provider again with its secret",
-            )
-        });
-        self.change_sso(findings.collect(), |all, writes| {
-            store::set_provider(all, writes, &new)
-        })
-        .await
+async fn set_provider(call: &Call<'_>, name: &str) -> Outcome {
+    admit_sso_change(call, "provider", name).await?;
+    let new = Provider::new(name, call.json()?, super::trust(call)?.1).map_err(explain)?;
+    let (state, feature) = (call.view().await?.state, Feature::ProviderOptions);
+    if new.settings.has_options() && !state.level().supports(feature) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))));
     }
+    let probed = provider::probe(&new).await;
+    probed.map_err(|error| invalid(error.to_string()))?;
+    let old = store::providers(&state.records)
+        .into_iter()
+        .filter(|it| it.name == name);
+    let findings = old.flat_map(|it| new.dropped_secrets(&it)).map(|client| {
+        let message = format!("provider {name} no longer has the secret of client {client}");
+        Warning::new(Code::ClientSecretDropped, message)
+            .with_remedy("unless the client is public now, set the provider again with its secret")
+    });
+    change_sso(call, findings.collect(), |all, writes| {
+        store::set_provider(all, writes, &new)
+    })
+    .await
+}
 
-    async fn test_rules(&self, name: &str) -> Outcome {
-        let records = &self.view().await?.state.records;
-        let provider = store::providers(records)
-            .into_iter()
-            .find(|it| it.name == name);
-        let provider = provider.ok_or_else(|| explain(SsoError::Unknown("provider")))?;
-        let identity = Identity::assumed(provider, self.json()?);
-        Ok(ok(&RuleTestResult {
-            name: identity.name(),
-            rule: rules::choose(records, &identity, None).ok().map(|it| it.0),
-            failures: rules::failures(records, &identity, None),
-        }))
+async fn test_rules(call: &Call<'_>, name: &str) -> Outcome {
+    let records = &call.view().await?.state.records;
+    let provider = store::providers(records)
+        .into_iter()
+        .find(|it| it.name == name);
+    let provider = provider.ok_or_else(|| explain(SsoError::Unknown("provider")))?;
+    let identity = Identity::assumed(provider, call.json()?);
+    Ok(ok(&RuleTestResult {
+        name: identity.name(),
+        rule: rules::choose(records, &identity, None).ok().map(|it| it.0),
+        failures: rules::failures(records, &identity, None),
+    }))
+}
+
+async fn admit_sso_change(call: &Call<'_>, kind: &str, name: &str) -> Result<(), Box<Reply>> {
+    super::trust(call)?;
+    super::refuse_sso_token(call, "change single sign-on")?;
+    tokens::check_name(kind, name).map_err(invalid)?;
+    match !call
+        .view()
+        .await?
+        .state
+        .level()
+        .supports(Feature::SingleSignOn)
+    {
+        true => Err(Box::new(refusal(&Refused::NeedsLevel(
+            Feature::SingleSignOn.level(),
+        )))),
+        false => Ok(()),
     }
+}
 
-    async fn admit_sso_change(&self, kind: &str, name: &str) -> Result<(), Box<Reply>> {
-        self.trust()?;
-        self.refuse_sso_token("change single sign-on")?;
-        tokens::check_name(kind, name).map_err(invalid)?;
-        match !self
-            .view()
-            .await?
+async fn change_sso(
+    call: &Call<'_>,
+    mut findings: Vec<Warning>,
+    change: impl Fn(&Records, &mut Transaction) -> Result<usize, SsoError>,
+) -> Outcome {
+    let before = call.view().await?;
+    let revoked_tokens =
+        super::update_records(call, |all, writes| change(all, writes).map_err(explain)).await?;
+    // The change is committed, so a failed read only omits the warnings.
+    if revoked_tokens > 0
+        && let Ok(after) = call.ask_for_view(Request::Read).await
+    {
+        let now = to_seconds(clock::calendar());
+        let revoked = before
             .state
-            .level()
-            .supports(Feature::SingleSignOn)
-        {
-            true => Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::SingleSignOn.level(),
-            )))),
-            false => Ok(()),
+            .records
+            .list::<ApiTokenRecord>()
+            .filter(|(id, it)| {
+                it.sso_rule.is_some()
+                    && !tokens::describe(it, now).expired
+                    && after.state.records.get::<ApiTokenRecord>(id).is_none()
+            });
+        findings.extend(warnings::revocation_warnings(
+            call,
+            &before,
+            &revoked.map(|it| it.1.name).collect(),
+        ));
+    }
+    Ok(ok(&SsoChanged {
+        revoked_tokens,
+        findings,
+    }))
+}
+
+async fn sign_in(call: &Call<'_>, step: SignInRoute) -> Outcome {
+    let (_, key) = super::trust(call)?;
+    let Shared { clients, throttle } = shared(call.api);
+    throttle
+        .admit(call.caller.from.ip(), Instant::now())
+        .map_err(failed)?;
+    let records = call.view().await?.state.records.clone();
+    let flows = Flows {
+        clients,
+        records: &records,
+        key,
+        now: to_seconds(clock::calendar()),
+    };
+    let verified = match step {
+        SignInRoute::StartCode => {
+            return Ok(ok(&flows.start_code(call.json()?).await.map_err(failed)?));
         }
-    }
-
-    async fn change_sso(
-        &self,
-        mut findings: Vec<Warning>,
-        change: impl Fn(&Records, &mut Transaction) -> Result<usize, SsoError>,
-    ) -> Outcome {
-        let before = self.view().await?;
-        let revoked_tokens = self
-            .update_records(|all, writes| change(all, writes).map_err(explain))
-            .await?;
-        // The change is committed, so a failed read only omits the warnings.
-        if revoked_tokens > 0
-            && let Ok(after) = self.ask_for_view(Request::Read).await
-        {
-            let now = to_seconds(clock::calendar());
-            let revoked = before
-                .state
-                .records
-                .list::<ApiTokenRecord>()
-                .filter(|(id, it)| {
-                    it.sso_rule.is_some()
-                        && !tokens::describe(it, now).expired
-                        && after.state.records.get::<ApiTokenRecord>(id).is_none()
-                });
-            findings
-                .extend(self.revocation_warnings(&before, &revoked.map(|it| it.1.name).collect()));
+        SignInRoute::StartDevice => {
+            return Ok(ok(&flows
+                .start_device(call.json()?)
+                .await
+                .map_err(failed)?));
         }
-        Ok(ok(&SsoChanged {
-            revoked_tokens,
-            findings,
-        }))
-    }
-
-    async fn sign_in(&self, step: SignInRoute) -> Outcome {
-        let (_, key) = self.trust()?;
-        let Shared { clients, throttle } = shared(self.api);
-        throttle
-            .admit(self.caller.from.ip(), Instant::now())
-            .map_err(failed)?;
-        let records = self.view().await?.state.records.clone();
-        let flows = Flows {
-            clients,
-            records: &records,
-            key,
-            now: to_seconds(clock::calendar()),
-        };
-        let verified = match step {
-            SignInRoute::StartCode => {
-                return Ok(ok(&flows.start_code(self.json()?).await.map_err(failed)?));
-            }
-            SignInRoute::StartDevice => {
-                return Ok(ok(&flows
-                    .start_device(self.json()?)
-                    .await
-                    .map_err(failed)?));
-            }
-            SignInRoute::PollDevice => {
-                let polled = flows.poll_device(self.json()?).await;
-                let (token, slow_down) = match polled {
-                    Err(error) if error.is_refusal("authorization_pending") => (None, false),
-                    Err(error) if error.is_refusal("slow_down") => (None, true),
-                    Err(error) => return Err(failed(error)),
-                    Ok(verified) => (Some(self.issue_token(&records, verified).await?), false),
-                };
-                return Ok(ok(&DeviceProgress { token, slow_down }));
-            }
-            SignInRoute::FinishCode => flows.finish_code(self.json()?).await,
-            SignInRoute::Exchange => flows.exchange(self.json()?).await,
-        };
-        let verified = verified.map_err(failed)?;
-        Ok(ok(&self.issue_token(&records, verified).await?))
-    }
-
-    async fn issue_token(
-        &self,
-        earlier: &Records,
-        (identity, wanted): Verified,
-    ) -> Result<CreatedToken, Box<Reply>> {
-        let (token, now) = (Token::generate(), to_seconds(clock::calendar()));
-        audit::identify(&format!("token:{}", identity.name()));
-        audit::keep();
-        // Any customer of a public provider has a valid ID token, and must not delay the writers of records.
-        if let Err(error) = rules::choose(earlier, &identity, wanted.as_deref()) {
-            let failures = rules::failures(earlier, &identity, wanted.as_deref()).into_iter();
-            let failures =
-                failures.filter_map(|(rule, why)| Some(format!("; rule {rule} {}", why?)));
-            let (name, claims) = (identity.name(), identity.audited_claims());
-            audit::deny(&format!(
-                "no rule gives access to {name}; claims: {claims}{}",
-                String::from_iter(failures)
-            ));
-            return Err(failed(error));
+        SignInRoute::PollDevice => {
+            let polled = flows.poll_device(call.json()?).await;
+            let (token, slow_down) = match polled {
+                Err(error) if error.is_refusal("authorization_pending") => (None, false),
+                Err(error) if error.is_refusal("slow_down") => (None, true),
+                Err(error) => return Err(failed(error)),
+                Ok(verified) => (Some(issue_token(call, &records, verified).await?), false),
+            };
+            return Ok(ok(&DeviceProgress { token, slow_down }));
         }
-        let issued = self.update_records(|records, writes| {
-            let (name, rule) =
-                rules::choose(records, &identity, wanted.as_deref()).map_err(failed)?;
-            audit::name_object(&name);
-            let mut record =
-                tokens::record(rules::token_request(&name, &rule), &token, now).map_err(invalid)?;
-            record.name = identity.name();
-            record.sso_rule = Some(name);
-            store::add_token(records, writes, &record).map_err(failed)?;
-            Ok(tokens::describe(&record, now))
-        });
-        let info = issued.await?;
-        counter(&catalogue::SSO_SIGN_INS, &["ok"]).increment(1);
-        Ok(CreatedToken {
-            info,
-            token: token.api_text(),
-        })
-    }
+        SignInRoute::FinishCode => flows.finish_code(call.json()?).await,
+        SignInRoute::Exchange => flows.exchange(call.json()?).await,
+    };
+    let verified = verified.map_err(failed)?;
+    Ok(ok(&issue_token(call, &records, verified).await?))
+}
 
-    async fn sign_out(&self) -> Outcome {
-        let Some(grant) = self.caller.grant.as_ref().filter(|it| it.is_sso) else {
-            return Ok(ok(&SignedOut::default()));
-        };
-        let findings =
-            self.framework_warnings(&self.stale().await?, &[grant.name.to_string()].into());
-        self.update_records(|_, writes| {
-            writes.delete::<ApiTokenRecord>(&grant.id);
-            Ok(())
-        })
-        .await?;
-        Ok(ok(&SignedOut {
-            revoked: true,
-            findings,
-        }))
+async fn issue_token(
+    call: &Call<'_>,
+    earlier: &Records,
+    (identity, wanted): Verified,
+) -> Result<CreatedToken, Box<Reply>> {
+    let (token, now) = (Token::generate(), to_seconds(clock::calendar()));
+    audit::identify(&format!("token:{}", identity.name()));
+    audit::keep();
+    // Any customer of a public provider has a valid ID token, and must not delay the writers of records.
+    if let Err(error) = rules::choose(earlier, &identity, wanted.as_deref()) {
+        let failures = rules::failures(earlier, &identity, wanted.as_deref()).into_iter();
+        let failures = failures.filter_map(|(rule, why)| Some(format!("; rule {rule} {}", why?)));
+        let (name, claims) = (identity.name(), identity.audited_claims());
+        audit::deny(&format!(
+            "no rule gives access to {name}; claims: {claims}{}",
+            String::from_iter(failures)
+        ));
+        return Err(failed(error));
     }
+    let issued = super::update_records(call, |records, writes| {
+        let (name, rule) = rules::choose(records, &identity, wanted.as_deref()).map_err(failed)?;
+        audit::name_object(&name);
+        let mut record =
+            tokens::record(rules::token_request(&name, &rule), &token, now).map_err(invalid)?;
+        record.name = identity.name();
+        record.sso_rule = Some(name);
+        store::add_token(records, writes, &record).map_err(failed)?;
+        Ok(tokens::describe(&record, now))
+    });
+    let info = issued.await?;
+    counter(&catalogue::SSO_SIGN_INS, &["ok"]).increment(1);
+    Ok(CreatedToken {
+        info,
+        token: token.api_text(),
+    })
+}
+
+async fn sign_out(call: &Call<'_>) -> Outcome {
+    let Some(grant) = call.caller.grant.as_ref().filter(|it| it.is_sso) else {
+        return Ok(ok(&SignedOut::default()));
+    };
+    let findings =
+        warnings::framework_warnings(call, &call.stale().await?, &[grant.name.to_string()].into());
+    super::update_records(call, |_, writes| {
+        writes.delete::<ApiTokenRecord>(&grant.id);
+        Ok(())
+    })
+    .await?;
+    Ok(ok(&SignedOut {
+        revoked: true,
+        findings,
+    }))
 }
 
 fn ok(document: &impl Serialize) -> Reply {

@@ -12,65 +12,64 @@ use shoal_serve_core::route::security::TeamRoute;
 use shoal_serve_core::teams::export_in_use;
 use shoal_v1::teams::{Team, TeamChange, TeamList};
 
+use super::hostnames;
 use super::{Call, Outcome, problem, refusal};
 use crate::limits::{TEAM_EXPORTS, TEAM_ROLES, TEAMS};
 
-impl Call<'_> {
-    pub(super) async fn teams(&self, route: TeamRoute) -> Outcome {
-        let state = self.view().await?.state;
-        let describe = |(prefix, record): (&str, TeamRecord)| Team {
-            prefix: prefix.to_owned(),
-            roles: record.roles,
-            nfs_exports: record.nfs_exports,
-            max_priority: record.max_priority,
-            kv_quota_bytes: record.kv_quota,
-            kv_bytes: state.kv.subtree_bytes(prefix),
-        };
-        let (name, mut change) = match route {
-            TeamRoute::List => {
-                let own = self.caller.prefix();
-                let visible = state
-                    .records
-                    .list()
-                    .filter(|(name, _)| own.is_none_or(|it| it.covers(name) || it.is_below(name)));
-                let teams = visible.map(describe).collect();
-                return Ok(reply::json(StatusCode::OK, &TeamList { teams }));
-            }
-            TeamRoute::Set(name) => (name, Some(self.json::<TeamChange>()?)),
-            TeamRoute::Remove(name) => (name, None),
-            TeamRoute::Hostnames => return Ok(self.hostnames(&state)),
-            TeamRoute::Release => return self.release_hostnames(&state).await,
-        };
-        let exports = change.as_mut().and_then(|it| it.nfs_exports.as_mut());
-        let level = if exports.is_some() {
-            Feature::Nfs.level()
-        } else {
-            Feature::Teams.level()
-        };
-        match exports {
-            // Exports also apply in a cluster without tokens.
-            Some(all) => normalize(all).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?,
-            None => _ = self.trust()?,
+pub(super) async fn teams(call: &Call<'_>, route: TeamRoute) -> Outcome {
+    let state = call.view().await?.state;
+    let describe = |(prefix, record): (&str, TeamRecord)| Team {
+        prefix: prefix.to_owned(),
+        roles: record.roles,
+        nfs_exports: record.nfs_exports,
+        max_priority: record.max_priority,
+        kv_quota_bytes: record.kv_quota,
+        kv_bytes: state.kv.subtree_bytes(prefix),
+    };
+    let (name, mut change) = match route {
+        TeamRoute::List => {
+            let own = call.caller.prefix();
+            let visible = state
+                .records
+                .list()
+                .filter(|(name, _)| own.is_none_or(|it| it.covers(name) || it.is_below(name)));
+            let teams = visible.map(describe).collect();
+            return Ok(reply::json(StatusCode::OK, &TeamList { teams }));
         }
-        if state.level() < level {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(level))));
-        }
-        let prefix = validate(&name, change.as_ref())
-            .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
-        let kept = change
-            .as_ref()
-            .map_or(Some(&[][..]), |it| it.nfs_exports.as_deref());
-        if let Some(why) = kept.and_then(|it| export_in_use(&state, &prefix, it)) {
-            return Err(problem(
-                StatusCode::CONFLICT,
-                why,
-                "remove that workload or its volume first",
-            ));
-        }
-        let write = |records: &_, writes: &mut _| write(records, writes, &prefix, change.clone());
-        let record = self.update_records(write).await?;
-        Ok(reply::json(StatusCode::OK, &describe((&prefix, record))))
+        TeamRoute::Set(name) => (name, Some(call.json::<TeamChange>()?)),
+        TeamRoute::Remove(name) => (name, None),
+        TeamRoute::Hostnames => return Ok(hostnames::hostnames(call, &state)),
+        TeamRoute::Release => return hostnames::release_hostnames(call, &state).await,
+    };
+    let exports = change.as_mut().and_then(|it| it.nfs_exports.as_mut());
+    let level = if exports.is_some() {
+        Feature::Nfs.level()
+    } else {
+        Feature::Teams.level()
+    };
+    match exports {
+        // Exports also apply in a cluster without tokens.
+        Some(all) => normalize(all).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?,
+        None => _ = super::trust(call)?,
     }
+    if state.level() < level {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(level))));
+    }
+    let prefix = validate(&name, change.as_ref())
+        .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+    let kept = change
+        .as_ref()
+        .map_or(Some(&[][..]), |it| it.nfs_exports.as_deref());
+    if let Some(why) = kept.and_then(|it| export_in_use(&state, &prefix, it)) {
+        return Err(problem(
+            StatusCode::CONFLICT,
+            why,
+            "remove that workload or its volume first",
+        ));
+    }
+    let write = |records: &_, writes: &mut _| write(records, writes, &prefix, change.clone());
+    let record = super::update_records(call, write).await?;
+    Ok(reply::json(StatusCode::OK, &describe((&prefix, record))))
 }
 
 fn normalize(exports: &mut [String]) -> Result<(), String> {

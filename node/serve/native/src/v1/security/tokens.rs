@@ -15,76 +15,75 @@ use shoal_v1::tokens::{
 };
 
 use super::super::paging::Paging;
+use super::cluster;
+use super::warnings;
 use super::{Call, Outcome, problem};
 use crate::limits::{API_TOKENS, TOKEN_LIFETIME, TOKEN_LIFETIME_MAX, TOKEN_NAME_BYTES};
+use crate::v1::volume_data;
 
 const LIST_HINT: &str = "`shoal token list` shows the names and ids";
 
-impl Call<'_> {
-    pub(super) async fn tokens(&self, route: TokenRoute) -> Outcome {
-        self.trust()?;
-        let now = to_seconds(clock::calendar());
-        match route {
-            TokenRoute::List => {
-                let paging = Paging::of(self.query)?;
-                let all = list(&self.view().await?.state.records, now).into_iter();
-                let (tokens, total) = paging.page(all.filter(|it| paging.matches(&[&it.name])));
-                Ok(reply::json(StatusCode::OK, &TokenList { tokens, total }))
+pub(super) async fn tokens(call: &Call<'_>, route: TokenRoute) -> Outcome {
+    super::trust(call)?;
+    let now = to_seconds(clock::calendar());
+    match route {
+        TokenRoute::List => {
+            let paging = Paging::of(call.query)?;
+            let all = list(&call.view().await?.state.records, now).into_iter();
+            let (tokens, total) = paging.page(all.filter(|it| paging.matches(&[&it.name])));
+            Ok(reply::json(StatusCode::OK, &TokenList { tokens, total }))
+        }
+        TokenRoute::Own => {
+            let id = call.caller.grant.as_ref().map_or("", |grant| &grant.id);
+            let own = find(&list(&call.view().await?.state.records, now), id)?;
+            Ok(reply::json(StatusCode::OK, &own))
+        }
+        TokenRoute::Create => {
+            super::refuse_sso_token(call, "create tokens")?;
+            let token = Token::generate();
+            let record = record(call.json()?, &token, now);
+            let record = record.map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+            if record.allow_container_root {
+                cluster::require_confinement(call).await?;
             }
-            TokenRoute::Own => {
-                let id = self.caller.grant.as_ref().map_or("", |grant| &grant.id);
-                let own = find(&list(&self.view().await?.state.records, now), id)?;
-                Ok(reply::json(StatusCode::OK, &own))
+            if record.allow_host {
+                volume_data::view_with(call, shoal_api::Feature::HostAccess).await?;
             }
-            TokenRoute::Create => {
-                self.refuse_sso_token("create tokens")?;
-                let token = Token::generate();
-                let record = record(self.json()?, &token, now);
-                let record = record.map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
-                if record.allow_container_root {
-                    self.require_confinement().await?;
-                }
-                if record.allow_host {
-                    self.view_with(shoal_api::Feature::HostAccess).await?;
-                }
-                let add =
-                    |records: &_, transaction: &mut _| add(records, transaction, &record, now);
-                self.update_records(add).await?;
-                let (info, token) = (describe(&record, now), token.api_text());
-                tracing::info!(
-                    id = info.id,
-                    name = info.name,
-                    role = info.role,
-                    "created an API token"
-                );
-                Ok(reply::json(
-                    StatusCode::CREATED,
-                    &CreatedToken { info, token },
-                ))
-            }
-            TokenRoute::Extend(name) => {
-                self.refuse_sso_token("extend tokens")?;
-                let request: TokenExtension = self.json()?;
-                let extend =
-                    |records: &_, writes: &mut _| extend(records, writes, &name, request, now);
-                let info = self.update_records(extend).await?;
-                tracing::info!(id = info.id, name = info.name, "extended an API token");
-                Ok(reply::json(StatusCode::OK, &info))
-            }
-            TokenRoute::Revoke(name) => {
-                let revoke =
-                    |records: &_, transaction: &mut _| revoke(records, transaction, &name, now);
-                let before = self.stale().await?;
-                let mut revoked = self.update_records(revoke).await?;
-                revoked.findings =
-                    self.revocation_warnings(&before, &[revoked.info.name.clone()].into());
-                tracing::info!(
-                    id = revoked.info.id,
-                    name = revoked.info.name,
-                    "revoked an API token"
-                );
-                Ok(reply::json(StatusCode::OK, &revoked))
-            }
+            let add = |records: &_, transaction: &mut _| add(records, transaction, &record, now);
+            super::update_records(call, add).await?;
+            let (info, token) = (describe(&record, now), token.api_text());
+            tracing::info!(
+                id = info.id,
+                name = info.name,
+                role = info.role,
+                "created an API token"
+            );
+            Ok(reply::json(
+                StatusCode::CREATED,
+                &CreatedToken { info, token },
+            ))
+        }
+        TokenRoute::Extend(name) => {
+            super::refuse_sso_token(call, "extend tokens")?;
+            let request: TokenExtension = call.json()?;
+            let extend = |records: &_, writes: &mut _| extend(records, writes, &name, request, now);
+            let info = super::update_records(call, extend).await?;
+            tracing::info!(id = info.id, name = info.name, "extended an API token");
+            Ok(reply::json(StatusCode::OK, &info))
+        }
+        TokenRoute::Revoke(name) => {
+            let revoke =
+                |records: &_, transaction: &mut _| revoke(records, transaction, &name, now);
+            let before = call.stale().await?;
+            let mut revoked = super::update_records(call, revoke).await?;
+            revoked.findings =
+                warnings::revocation_warnings(call, &before, &[revoked.info.name.clone()].into());
+            tracing::info!(
+                id = revoked.info.id,
+                name = revoked.info.name,
+                "revoked an API token"
+            );
+            Ok(reply::json(StatusCode::OK, &revoked))
         }
     }
 }

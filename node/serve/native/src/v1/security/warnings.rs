@@ -10,75 +10,74 @@ use shoal_v1::lifecycle::{NodeEntry, NodeTrust};
 use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::Call;
+use super::cluster;
 use crate::limits::WARNING_NAMES;
 use crate::v1::frameworks;
 
-impl Call<'_> {
-    /// What a new gossip key causes.
-    pub(super) fn rotation_warnings(&self, view: &View) -> Vec<Warning> {
-        Vec::from_iter(split_sites(&self.trusted_nodes(view)))
-    }
+/// What a new gossip key causes.
+pub(super) fn rotation_warnings(call: &Call<'_>, view: &View) -> Vec<Warning> {
+    Vec::from_iter(split_sites(&trusted_nodes(call, view)))
+}
 
-    /// What the eviction of the node with this id causes: its agent is gone, and the gossip key changes.
-    pub(super) async fn eviction_warnings(
-        &self,
-        view: &View,
-        id: &str,
-    ) -> Result<Vec<Warning>, Box<Reply>> {
-        let agent = view
-            .state
-            .offers
-            .agents()
-            .find(|it| it.1.info.node.to_string() == id);
-        let change = agent
-            .map(|it| Change::of_agent(it.0, Exit::Gone))
-            .unwrap_or_default();
-        let mut all = self
-            .review
-            .analyze(self.api, self.caller, view, change)
-            .await?;
-        let mut others = self.trusted_nodes(view);
-        others.retain(|it| it.id != id);
-        all.extend(split_sites(&others));
-        all.sort_by_key(Warning::rank);
-        Ok(all)
-    }
+/// What the eviction of the node with this id causes: its agent is gone, and the gossip key changes.
+pub(super) async fn eviction_warnings(
+    call: &Call<'_>,
+    view: &View,
+    id: &str,
+) -> Result<Vec<Warning>, Box<Reply>> {
+    let agent = view
+        .state
+        .offers
+        .agents()
+        .find(|it| it.1.info.node.to_string() == id);
+    let change = agent
+        .map(|it| Change::of_agent(it.0, Exit::Gone))
+        .unwrap_or_default();
+    let mut all = call
+        .review
+        .analyze(call.api, call.caller, view, change)
+        .await?;
+    let mut others = trusted_nodes(call, view);
+    others.retain(|it| it.id != id);
+    all.extend(split_sites(&others));
+    all.sort_by_key(Warning::rank);
+    Ok(all)
+}
 
-    /// What an admin's revocation of the tokens with these names causes. `view` is from before it, because a revocation
-    /// can remove a framework at once.
-    pub(super) fn revocation_warnings(
-        &self,
-        view: &View,
-        tokens: &BTreeSet<String>,
-    ) -> Vec<Warning> {
-        let mut all = self.framework_warnings(view, tokens);
-        all.extend(unaware_nodes(&self.trusted_nodes(view)).filter(|_| !tokens.is_empty()));
-        all
-    }
+/// What an admin's revocation of the tokens with these names causes. `view` is from before it, because a revocation
+/// can remove a framework at once.
+pub(super) fn revocation_warnings(
+    call: &Call<'_>,
+    view: &View,
+    tokens: &BTreeSet<String>,
+) -> Vec<Warning> {
+    let mut all = framework_warnings(call, view, tokens);
+    all.extend(unaware_nodes(&trusted_nodes(call, view)).filter(|_| !tokens.is_empty()));
+    all
+}
 
-    /// The part of [`Call::revocation_warnings`] that any caller may see.
-    pub(super) fn framework_warnings(
-        &self,
-        view: &View,
-        tokens: &BTreeSet<String>,
-    ) -> Vec<Warning> {
-        let (state, sight) = (&view.state, self.sight());
-        let visible = state
-            .offers
-            .frameworks()
-            .filter(|(_, row)| row.info.principal.is_some() && sight.framework(&row.info));
-        let all = Vec::from_iter(visible.map(|(id, row)| frameworks::framework(state, id, row)));
-        tokens
-            .iter()
-            .filter_map(|it| lost_frameworks(it, &all))
-            .collect()
-    }
+/// The part of [`revocation_warnings`] that any caller may see.
+pub(super) fn framework_warnings(
+    call: &Call<'_>,
+    view: &View,
+    tokens: &BTreeSet<String>,
+) -> Vec<Warning> {
+    let (state, sight) = (&view.state, call.sight());
+    let visible = state
+        .offers
+        .frameworks()
+        .filter(|(_, row)| row.info.principal.is_some() && sight.framework(&row.info));
+    let all = Vec::from_iter(visible.map(|(id, row)| frameworks::framework(state, id, row)));
+    tokens
+        .iter()
+        .filter_map(|it| lost_frameworks(it, &all))
+        .collect()
+}
 
-    fn trusted_nodes(&self, view: &View) -> Vec<NodeEntry> {
-        let mut nodes = self.node_entries(view);
-        nodes.retain(|it| it.trust == NodeTrust::Trusted);
-        nodes
-    }
+fn trusted_nodes(call: &Call<'_>, view: &View) -> Vec<NodeEntry> {
+    let mut nodes = cluster::node_entries(call, view);
+    nodes.retain(|it| it.trust == NodeTrust::Trusted);
+    nodes
 }
 
 fn listed(names: &[impl AsRef<str>]) -> Option<String> {

@@ -15,52 +15,51 @@ use shoal_v1::status::ServiceSummary;
 use super::super::paging::Paging;
 use super::{Call, Inspector, Outcome, listing, of_ledger};
 use crate::limits::LISTED_COMMAND_CHARS;
+use crate::v1::rollouts;
 
-impl Call<'_> {
-    pub(super) async fn list_services(&self) -> Outcome {
-        let (paging, state) = (Paging::of(self.query)?, self.parameter("state"));
-        if let Some(state) = state.as_deref().filter(|state| !STATES.contains(state)) {
-            let error = format!("'{state:.40}' is not a state of services");
-            let hint = format!("use one of {}", STATES.join(", "));
-            let refusal = reply::problem(StatusCode::BAD_REQUEST, error, "", hint);
-            return Err(Box::new(refusal));
-        }
-        let (view, sight) = (self.best_view().await?, self.sight());
-        self.written(view, move |view| {
-            let inspector = of_ledger(view, &sight);
-            let (summarize, details) = (inspector.summarizer(), details(&inspector));
-            let rows = view.state.services.services().filter_map(|(id, row)| {
-                let names = [id.as_str(), site(row).unwrap_or_default()];
-                if !inspector.seen.service(id) || !paging.matches(&names) {
-                    return None;
-                }
-                // Without a filter, only the rows of the page are examined.
-                let summary = state.is_some().then(|| summarize(id, row));
-                let matches = summary.as_ref().map(|it| &it.state) == state.as_ref();
-                matches.then_some((id, row, summary))
-            });
-            let (page, total) = paging.page(rows);
-            let services = page.into_iter().map(|(id, row, summary)| {
-                entry(
-                    row,
-                    summary.unwrap_or_else(|| summarize(id, row)),
-                    details(row),
-                )
-            });
-            let services = services.collect();
-            ServiceList { services, total }
-        })
-        .await
+pub(super) async fn list_services(call: &Call<'_>) -> Outcome {
+    let (paging, state) = (Paging::of(call.query)?, call.parameter("state"));
+    if let Some(state) = state.as_deref().filter(|state| !STATES.contains(state)) {
+        let error = format!("'{state:.40}' is not a state of services");
+        let hint = format!("use one of {}", STATES.join(", "));
+        let refusal = reply::problem(StatusCode::BAD_REQUEST, error, "", hint);
+        return Err(Box::new(refusal));
     }
+    let (view, sight) = (super::best_view(call).await?, call.sight());
+    call.written(view, move |view| {
+        let inspector = of_ledger(view, &sight);
+        let (summarize, details) = (inspector.summarizer(), details(&inspector));
+        let rows = view.state.services.services().filter_map(|(id, row)| {
+            let names = [id.as_str(), site(row).unwrap_or_default()];
+            if !inspector.seen.service(id) || !paging.matches(&names) {
+                return None;
+            }
+            // Without a filter, only the rows of the page are examined.
+            let summary = state.is_some().then(|| summarize(id, row));
+            let matches = summary.as_ref().map(|it| &it.state) == state.as_ref();
+            matches.then_some((id, row, summary))
+        });
+        let (page, total) = paging.page(rows);
+        let services = page.into_iter().map(|(id, row, summary)| {
+            entry(
+                row,
+                summary.unwrap_or_else(|| summarize(id, row)),
+                details(row),
+            )
+        });
+        let services = services.collect();
+        ServiceList { services, total }
+    })
+    .await
+}
 
-    pub(super) async fn show_service(&self, name: &str) -> Outcome {
-        let (view, sight) = (self.best_view().await?, self.sight());
-        let (id, row) = self.visible_service(&view, name)?;
-        let inspector = of_ledger(&view, &sight);
-        let summary = inspector.summarizer()(&id, row);
-        let details = details(&inspector)(row);
-        Ok(listing(&view, &entry(row, summary, details)))
-    }
+pub(super) async fn show_service(call: &Call<'_>, name: &str) -> Outcome {
+    let (view, sight) = (super::best_view(call).await?, call.sight());
+    let (id, row) = rollouts::visible_service(call, &view, name)?;
+    let inspector = of_ledger(&view, &sight);
+    let summary = inspector.summarizer()(&id, row);
+    let details = details(&inspector)(row);
+    Ok(listing(&view, &entry(row, summary, details)))
 }
 
 fn site(row: &ServiceRow) -> Option<&str> {

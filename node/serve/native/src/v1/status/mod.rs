@@ -16,57 +16,56 @@ use shoal_master::View;
 use shoal_serve_core::route::StatusRoute;
 use shoal_status::{Inspector, Observed};
 
+use super::projects;
 use super::{Call, Outcome, listing};
 pub use observe::observe;
 
-impl Call<'_> {
-    pub(super) async fn status(&self, route: StatusRoute) -> Outcome {
-        match route {
-            StatusRoute::Cluster => self.overview().await,
-            StatusRoute::Summary => self.summary().await,
-            StatusRoute::One(name) => self.detail(&name).await,
-            StatusRoute::Services => self.list_services().await,
-            StatusRoute::Service(name) => self.show_service(&name).await,
-            StatusRoute::Plan => self.plan().await,
-            StatusRoute::Project => self.plan_project().await,
-        }
+pub(super) async fn status(call: &Call<'_>, route: StatusRoute) -> Outcome {
+    match route {
+        StatusRoute::Cluster => overview(call).await,
+        StatusRoute::Summary => summary::summary(call).await,
+        StatusRoute::One(name) => detail(call, &name).await,
+        StatusRoute::Services => list::list_services(call).await,
+        StatusRoute::Service(name) => list::show_service(call, &name).await,
+        StatusRoute::Plan => plan::plan(call).await,
+        StatusRoute::Project => projects::plan_project(call).await,
     }
+}
 
-    /// The current ledger. Without a leader it is this master's copy, and `leader` is `None`.
-    async fn best_view(&self) -> Result<View, Box<Reply>> {
-        let leadership = self.api.board.leadership();
-        if leadership.is_some_and(|now| now.leader.is_some())
-            && let Ok(view) = self.view().await
-        {
-            return Ok(view);
-        }
-        let mut view = self.stale().await?;
-        view.leader = None;
-        Ok(view)
+/// The current ledger. Without a leader it is this master's copy, and `leader` is `None`.
+async fn best_view(call: &Call<'_>) -> Result<View, Box<Reply>> {
+    let leadership = call.api.board.leadership();
+    if leadership.is_some_and(|now| now.leader.is_some())
+        && let Ok(view) = call.view().await
+    {
+        return Ok(view);
     }
+    let mut view = call.stale().await?;
+    view.leader = None;
+    Ok(view)
+}
 
-    async fn overview(&self) -> Outcome {
-        let (view, sight) = (self.best_view().await?, self.sight());
-        let api = Arc::clone(self.api);
-        let write = move |view: &View| Inspector::new(view, &sight, observe(&api, view)).overview();
-        self.written(view, write).await
-    }
+async fn overview(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (best_view(call).await?, call.sight());
+    let api = Arc::clone(call.api);
+    let write = move |view: &View| Inspector::new(view, &sight, observe(&api, view)).overview();
+    call.written(view, write).await
+}
 
-    async fn detail(&self, name: &str) -> Outcome {
-        let (view, sight) = (self.best_view().await?, self.sight());
-        let inspector = Inspector::new(&view, &sight, observe(self.api, &view));
-        let Some(detail) = inspector.detail(name) else {
-            let error = format!("no service or job is named '{name:.200}'");
-            let hint = "`shoal status` lists them";
-            return Err(Box::new(reply::problem(
-                StatusCode::NOT_FOUND,
-                error,
-                "",
-                hint,
-            )));
-        };
-        Ok(listing(&view, &detail))
-    }
+async fn detail(call: &Call<'_>, name: &str) -> Outcome {
+    let (view, sight) = (best_view(call).await?, call.sight());
+    let inspector = Inspector::new(&view, &sight, observe(call.api, &view));
+    let Some(detail) = inspector.detail(name) else {
+        let error = format!("no service or job is named '{name:.200}'");
+        let hint = "`shoal status` lists them";
+        return Err(Box::new(reply::problem(
+            StatusCode::NOT_FOUND,
+            error,
+            "",
+            hint,
+        )));
+    };
+    Ok(listing(&view, &detail))
 }
 
 /// An inspector for the summaries of services and jobs, which need no reports.

@@ -12,45 +12,43 @@ use super::super::apply::{Foreign, Planner, aside};
 use super::super::projects::OldClient;
 use super::super::{Call, Outcome, allowed, put_age};
 
-impl Call<'_> {
-    pub(super) async fn plan(&self) -> Outcome {
-        let mut request: PlanRequest = self.json()?;
-        let services = request.services.into_iter().map(read_service);
-        let removed = request.removed.iter().map(|id| read_id(id));
-        let now = shoal_host::clock::calendar();
-        let jobs = request.jobs.iter().map(|job| {
-            shoal_chronos::read(job, Dialect::Three, now).map_err(|why| invalid("a job", why))
-        });
-        let all = Foreign {
-            services: services.collect::<Result<_, _>>()?,
-            removed: removed.collect::<Result<_, _>>()?,
-            jobs: jobs.collect::<Result<_, _>>()?,
-        };
-        let action = "plan these definitions";
-        allowed(self.caller.check_prefix(action, |prefix| {
-            let mut ids = all.services.iter().map(|app| &app.id).chain(&all.removed);
-            ids.all(|id| prefix.covers(id.as_str()))
-                && (all.jobs.iter()).all(|job| prefix.covers_name(job.name.as_str()))
-        }))?;
-        let view = self.view().await?;
-        if let Some((old, apply)) = OldClient::of(self.headers).zip(request.apply.as_mut()) {
-            old.correct_all(self.api, self.caller, &view.state, &mut apply.service);
-        }
-        let age = (view.index, view.age);
-        let planner = Planner::new(self.api, self.caller, view, self.review);
-        let plan = move || match request.apply {
-            Some(native) => Ok(planner.plan(&native, all)?),
-            None => Ok(Plan {
-                forecast: planner.forecast(all),
-                changes: Vec::new(),
-                warnings: Vec::new(),
-                findings: Vec::new(),
-            }),
-        };
-        let mut reply = aside(self.api, plan).await?;
-        put_age(&mut reply, age);
-        Ok(reply)
+pub(super) async fn plan(call: &Call<'_>) -> Outcome {
+    let mut request: PlanRequest = call.json()?;
+    let services = request.services.into_iter().map(read_service);
+    let removed = request.removed.iter().map(|id| read_id(id));
+    let now = shoal_host::clock::calendar();
+    let jobs = request.jobs.iter().map(|job| {
+        shoal_chronos::read(job, Dialect::Three, now).map_err(|why| invalid("a job", why))
+    });
+    let all = Foreign {
+        services: services.collect::<Result<_, _>>()?,
+        removed: removed.collect::<Result<_, _>>()?,
+        jobs: jobs.collect::<Result<_, _>>()?,
+    };
+    let action = "plan these definitions";
+    allowed(call.caller.check_prefix(action, |prefix| {
+        let mut ids = all.services.iter().map(|app| &app.id).chain(&all.removed);
+        ids.all(|id| prefix.covers(id.as_str()))
+            && (all.jobs.iter()).all(|job| prefix.covers_name(job.name.as_str()))
+    }))?;
+    let view = call.view().await?;
+    if let Some((old, apply)) = OldClient::of(call.headers).zip(request.apply.as_mut()) {
+        old.correct_all(call.api, call.caller, &view.state, &mut apply.service);
     }
+    let age = (view.index, view.age);
+    let planner = Planner::new(call.api, call.caller, view, call.review);
+    let plan = move || match request.apply {
+        Some(native) => Ok(planner.plan(&native, all)?),
+        None => Ok(Plan {
+            forecast: planner.forecast(all),
+            changes: Vec::new(),
+            warnings: Vec::new(),
+            findings: Vec::new(),
+        }),
+    };
+    let mut reply = aside(call.api, plan).await?;
+    put_age(&mut reply, age);
+    Ok(reply)
 }
 
 fn read_id(id: &str) -> Result<ServiceId, Box<Reply>> {

@@ -12,32 +12,30 @@ use shoal_v1::status::by_cause;
 use super::{Call, Inspector, Outcome, observe};
 use crate::limits::{SUMMARY_CHANGES, SUMMARY_PROBLEMS};
 
-impl Call<'_> {
-    pub(super) async fn summary(&self) -> Outcome {
-        let (view, sight) = (self.best_view().await?, self.sight());
-        let api = std::sync::Arc::clone(self.api);
-        self.written(view, move |view| {
-            let inspector = Inspector::new(view, &sight, observe(&api, view));
-            let mut all = inspector.overview();
-            let problem_count = all.problems.len();
-            let cause_count = by_cause(&all.problems).len();
-            // The effects of one cause must not displace the other causes.
-            all.problems.sort_by_key(|it| it.id != it.cause);
-            all.problems.truncate(SUMMARY_PROBLEMS);
-            all.problems.sort_by_key(|it| it.severity);
-            ClusterSummary {
-                problems: all.problems,
-                problem_count,
-                cause_count,
-                nodes: all.nodes,
-                services: count(all.services.into_iter().map(|service| service.state)),
-                jobs: count(all.jobs.into_iter().map(|job| job.state)),
-                capacity: inspector.sees_nodes().then(|| capacity(&view.state)),
-                changes: recent_changes(&inspector),
-            }
-        })
-        .await
-    }
+pub(super) async fn summary(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (super::best_view(call).await?, call.sight());
+    let api = std::sync::Arc::clone(call.api);
+    call.written(view, move |view| {
+        let inspector = Inspector::new(view, &sight, observe(&api, view));
+        let mut all = inspector.overview();
+        let problem_count = all.problems.len();
+        let cause_count = by_cause(&all.problems).len();
+        // The effects of one cause must not displace the other causes.
+        all.problems.sort_by_key(|it| it.id != it.cause);
+        all.problems.truncate(SUMMARY_PROBLEMS);
+        all.problems.sort_by_key(|it| it.severity);
+        ClusterSummary {
+            problems: all.problems,
+            problem_count,
+            cause_count,
+            nodes: all.nodes,
+            services: count(all.services.into_iter().map(|service| service.state)),
+            jobs: count(all.jobs.into_iter().map(|job| job.state)),
+            capacity: inspector.sees_nodes().then(|| capacity(&view.state)),
+            changes: recent_changes(&inspector),
+        }
+    })
+    .await
 }
 
 fn count(states: impl Iterator<Item = String>) -> BTreeMap<String, usize> {

@@ -34,6 +34,7 @@ use shoal_v1::responses::ErrorBody;
 use shoal_v1::tasks::TerminalEnd;
 
 use super::Call;
+use super::inside;
 use super::inside::{Session, Target};
 use crate::limits;
 use bridge::Socket;
@@ -70,7 +71,7 @@ pub(super) async fn open(
     };
     let upgrade = hyper::upgrade::on(&mut request);
     let (parts, _body) = request.into_parts();
-    let call = Call {
+    let call = &Call {
         api,
         caller,
         master,
@@ -82,7 +83,7 @@ pub(super) async fn open(
     let begun = match wanted(call.query) {
         Ok(wanted) => {
             let body = serde_json::to_vec(&wanted).expect("a command is plain data");
-            call.begin(Session::Exec, target, body.into()).await
+            inside::begin(call, Session::Exec, target, body.into()).await
         }
         Err(refusal) => Err(refusal),
     };

@@ -2,7 +2,7 @@
 //!
 //! Only agents know their entries, so each request is relayed through tunnels.
 
-mod named;
+pub(super) mod named;
 mod relay;
 mod volumes;
 
@@ -28,166 +28,168 @@ use super::inside::passed_on;
 use super::{Call, Outcome, allowed};
 use crate::limits;
 
-impl Call<'_> {
-    pub(super) async fn trash(&self, route: TrashRoute) -> Outcome {
-        let view = self.view().await?;
-        match route {
-            TrashRoute::List => self.list_trash(&view).await,
-            TrashRoute::ListNamed => Ok(document(&self.named_volumes(&view))),
-            TrashRoute::RemoveNamed(name) => self.remove_named(&view, &name).await,
-            TrashRoute::Preview => self.preview_removal(&view),
-            TrashRoute::Archive(id) => {
-                let (agent, entry) = self.find_entry(&view, &id).await?;
-                self.may_read(&entry)?;
-                Ok(passed_on(self.relay().archive(agent, &id).await?))
-            }
-            TrashRoute::Purge(id) => {
-                let (agent, entry) = self.find_entry(&view, &id).await?;
-                self.may_remove(&entry)?;
-                let relay = self.relay();
-                patiently(async move {
-                    relay.purge(agent, &id).await?;
-                    Ok(document(&entry))
-                })
-                .await
-            }
-            TrashRoute::Restore(id) => self.restore_entry(&view, &id).await,
+pub(super) async fn trash(call: &Call<'_>, route: TrashRoute) -> Outcome {
+    let view = call.view().await?;
+    match route {
+        TrashRoute::List => list_trash(call, &view).await,
+        TrashRoute::ListNamed => Ok(document(&named::named_volumes(call, &view))),
+        TrashRoute::RemoveNamed(name) => named::remove_named(call, &view, &name).await,
+        TrashRoute::Preview => preview_removal(call, &view),
+        TrashRoute::Archive(id) => {
+            let (agent, entry) = find_entry(call, &view, &id).await?;
+            may_read(call, &entry)?;
+            Ok(passed_on(relay(call).archive(agent, &id).await?))
         }
-    }
-
-    fn relay(&self) -> Relay {
-        Relay {
-            api: Arc::clone(self.api),
-            master: self.master.clone(),
+        TrashRoute::Purge(id) => {
+            let (agent, entry) = find_entry(call, &view, &id).await?;
+            may_remove(call, &entry)?;
+            let relay = relay(call);
+            patiently(async move {
+                relay.purge(agent, &id).await?;
+                Ok(document(&entry))
+            })
+            .await
         }
+        TrashRoute::Restore(id) => restore_entry(call, &view, &id).await,
     }
+}
 
-    /// The entries that the caller may see, on the agent in the parameter `agent` or on all.
-    async fn entries(&self, view: &View) -> Result<relay::Found, Box<Reply>> {
-        let only = self.parameter("agent");
-        let mut found = self.relay().entries(view, only.as_deref()).await?;
-        let sight = self.sight();
-        let sees = |user: &String| sight.built_in(Some(user));
-        (found.entries)
-            .retain(|(_, entry)| entry.users.iter().all(sees) && sight.covers(&entry.service));
-        for (_, entry) in &mut found.entries {
-            entry.publish();
-        }
-        Ok(found)
+fn relay(call: &Call<'_>) -> Relay {
+    Relay {
+        api: Arc::clone(call.api),
+        master: call.master.clone(),
     }
+}
 
-    async fn list_trash(&self, view: &View) -> Outcome {
-        let service = self.parameter("service");
-        let service = service.as_deref().map(named::full_name);
-        let found = self.entries(view).await?;
-        let entries = found.entries.into_iter().map(|(_, entry)| entry);
-        let is_wanted = |entry: &Entry| {
-            let service = service.as_ref();
-            service.is_none_or(|service| service.as_str() == entry.service)
+/// The entries that the caller may see, on the agent in the parameter `agent` or on all.
+async fn entries(call: &Call<'_>, view: &View) -> Result<relay::Found, Box<Reply>> {
+    let only = call.parameter("agent");
+    let mut found = relay(call).entries(view, only.as_deref()).await?;
+    let sight = call.sight();
+    let sees = |user: &String| sight.built_in(Some(user));
+    (found.entries)
+        .retain(|(_, entry)| entry.users.iter().all(sees) && sight.covers(&entry.service));
+    for (_, entry) in &mut found.entries {
+        entry.publish();
+    }
+    Ok(found)
+}
+
+async fn list_trash(call: &Call<'_>, view: &View) -> Outcome {
+    let service = call.parameter("service");
+    let service = service.as_deref().map(named::full_name);
+    let found = entries(call, view).await?;
+    let entries = found.entries.into_iter().map(|(_, entry)| entry);
+    let is_wanted = |entry: &Entry| {
+        let service = service.as_ref();
+        service.is_none_or(|service| service.as_str() == entry.service)
+    };
+    Ok(document(&Listing {
+        entries: entries.filter(is_wanted).collect(),
+        unreachable: found.unreachable,
+    }))
+}
+
+async fn find_entry(
+    call: &Call<'_>,
+    view: &View,
+    id: &str,
+) -> Result<(AgentId, Entry), Box<Reply>> {
+    let found = entries(call, view).await?;
+    let mut entries = found.entries.into_iter();
+    entries.find(|(_, entry)| entry.id == id).ok_or_else(|| {
+        let why = match found.unreachable.join(", ").as_str() {
+            "" => format!("trash entry {id} does not exist"),
+            names => format!("trash entry {id} was not found; unreachable agents: {names}"),
         };
-        Ok(document(&Listing {
-            entries: entries.filter(is_wanted).collect(),
-            unreachable: found.unreachable,
+        let hint = "`shoal trash list` shows the entries";
+        problem(StatusCode::NOT_FOUND, why, hint)
+    })
+}
+
+fn may_read(call: &Call<'_>, entry: &Entry) -> Result<(), Box<Reply>> {
+    let mut users = entry.users.iter();
+    users.try_for_each(|user| call.may(List::AccessSandboxes, Object::Named(user)))
+}
+
+/// Removing an entry needs the permissions that removing its service needed.
+fn may_remove(call: &Call<'_>, entry: &Entry) -> Result<(), Box<Reply>> {
+    let mut users = entry.users.iter();
+    users.try_for_each(|user| {
+        allowed(call.caller.may_use_data_of(user))?;
+        call.may(List::RunTasks, Object::Named(user))
+    })?;
+    let (policy, lists) = (&call.api.policy, authorization::VOLUME_LISTS);
+    allowed(authorization::use_role(
+        policy,
+        call.caller,
+        lists,
+        &entry.role,
+    ))
+}
+
+fn preview_removal(call: &Call<'_>, view: &View) -> Outcome {
+    let id = service_id(&call.parameter("service").unwrap_or_default())?;
+    let service = view.state.services.service(&id);
+    let service = service.filter(|row| call.sight().service(&id, &row.spec));
+    let volumes = service.map(|row| volumes::preview(view, &call.api.board.members(), row));
+    Ok(document(&Preview {
+        volumes: volumes.unwrap_or_default(),
+    }))
+}
+
+/// The sized volume that a restore replaces.
+fn stopped_instance(
+    call: &Call<'_>,
+    view: &View,
+    name: &str,
+    index: Option<u32>,
+    path: &str,
+) -> Result<volumes::Destination, Box<Reply>> {
+    let name = service_id(name)?;
+    allowed(call.caller.may_change(name.as_str()))?;
+    let Some(service) = view.state.services.service(&name) else {
+        let hint = "apply the service, scale it to 0, and restore again";
+        let why = format!("service {name} does not exist");
+        return Err(problem(StatusCode::NOT_FOUND, why, hint));
+    };
+    let policy = &call.api.policy;
+    allowed(authorization::serve(
+        policy,
+        call.caller,
+        &name,
+        &service.spec,
+    ))?;
+    volumes::stopped(view, (&name, service), index, path)
+}
+
+async fn restore_entry(call: &Call<'_>, view: &View, id: &str) -> Outcome {
+    let target: Target = call.json()?;
+    let (from, entry) = find_entry(call, view, id).await?;
+    may_read(call, &entry)?;
+    may_remove(call, &entry)?;
+    // Finding the entry can take seconds, in which the service may have changed.
+    let view = call.ask_for_view(shoal_master::Request::Read).await?;
+    let name = target.service.as_ref().unwrap_or(&entry.service);
+    let path = target.path.unwrap_or(entry.path);
+    let to = match path == shoal_api::named::PATH {
+        true => named::idle_named(call, &view, name)?,
+        false => stopped_instance(call, &view, name, target.index.or(entry.index), &path)?,
+    };
+    let relay = relay(call);
+    patiently(async move {
+        let installed = relay.restore((from, &entry.id), &to).await?;
+        Ok(document(&Restored {
+            entry: entry.id,
+            service: to.volume.owner.service,
+            index: to.volume.owner.index,
+            path,
+            agent: to.agent_name,
+            copied: from != to.agent,
+            replaced: installed.replaced,
         }))
-    }
-
-    async fn find_entry(&self, view: &View, id: &str) -> Result<(AgentId, Entry), Box<Reply>> {
-        let found = self.entries(view).await?;
-        let mut entries = found.entries.into_iter();
-        entries.find(|(_, entry)| entry.id == id).ok_or_else(|| {
-            let why = match found.unreachable.join(", ").as_str() {
-                "" => format!("trash entry {id} does not exist"),
-                names => format!("trash entry {id} was not found; unreachable agents: {names}"),
-            };
-            let hint = "`shoal trash list` shows the entries";
-            problem(StatusCode::NOT_FOUND, why, hint)
-        })
-    }
-
-    fn may_read(&self, entry: &Entry) -> Result<(), Box<Reply>> {
-        let mut users = entry.users.iter();
-        users.try_for_each(|user| self.may(List::AccessSandboxes, Object::Named(user)))
-    }
-
-    /// Removing an entry needs the permissions that removing its service needed.
-    fn may_remove(&self, entry: &Entry) -> Result<(), Box<Reply>> {
-        let mut users = entry.users.iter();
-        users.try_for_each(|user| {
-            allowed(self.caller.may_use_data_of(user))?;
-            self.may(List::RunTasks, Object::Named(user))
-        })?;
-        let (policy, lists) = (&self.api.policy, authorization::VOLUME_LISTS);
-        allowed(authorization::use_role(
-            policy,
-            self.caller,
-            lists,
-            &entry.role,
-        ))
-    }
-
-    fn preview_removal(&self, view: &View) -> Outcome {
-        let id = service_id(&self.parameter("service").unwrap_or_default())?;
-        let service = view.state.services.service(&id);
-        let service = service.filter(|row| self.sight().service(&id, &row.spec));
-        let volumes = service.map(|row| volumes::preview(view, &self.api.board.members(), row));
-        Ok(document(&Preview {
-            volumes: volumes.unwrap_or_default(),
-        }))
-    }
-
-    /// The sized volume that a restore replaces.
-    fn stopped_instance(
-        &self,
-        view: &View,
-        name: &str,
-        index: Option<u32>,
-        path: &str,
-    ) -> Result<volumes::Destination, Box<Reply>> {
-        let name = service_id(name)?;
-        allowed(self.caller.may_change(name.as_str()))?;
-        let Some(service) = view.state.services.service(&name) else {
-            let hint = "apply the service, scale it to 0, and restore again";
-            let why = format!("service {name} does not exist");
-            return Err(problem(StatusCode::NOT_FOUND, why, hint));
-        };
-        let policy = &self.api.policy;
-        allowed(authorization::serve(
-            policy,
-            self.caller,
-            &name,
-            &service.spec,
-        ))?;
-        volumes::stopped(view, (&name, service), index, path)
-    }
-
-    async fn restore_entry(&self, view: &View, id: &str) -> Outcome {
-        let target: Target = self.json()?;
-        let (from, entry) = self.find_entry(view, id).await?;
-        self.may_read(&entry)?;
-        self.may_remove(&entry)?;
-        // Finding the entry can take seconds, in which the service may have changed.
-        let view = self.ask_for_view(shoal_master::Request::Read).await?;
-        let name = target.service.as_ref().unwrap_or(&entry.service);
-        let path = target.path.unwrap_or(entry.path);
-        let to = match path == shoal_api::named::PATH {
-            true => self.idle_named(&view, name)?,
-            false => self.stopped_instance(&view, name, target.index.or(entry.index), &path)?,
-        };
-        let relay = self.relay();
-        patiently(async move {
-            let installed = relay.restore((from, &entry.id), &to).await?;
-            Ok(document(&Restored {
-                entry: entry.id,
-                service: to.volume.owner.service,
-                index: to.volume.owner.index,
-                path,
-                agent: to.agent_name,
-                copied: from != to.agent,
-                replaced: installed.replaced,
-            }))
-        })
-        .await
-    }
+    })
+    .await
 }
 
 fn problem(status: StatusCode, why: String, hint: &str) -> Box<Reply> {

@@ -41,107 +41,111 @@ fn describe(view: &View, name: &str, agent: AgentId, used_by: Vec<String>) -> Na
     }
 }
 
-impl Call<'_> {
-    pub(in crate::v1) fn named_volumes(&self, view: &View) -> NamedVolumeList {
-        let (state, sight) = (&view.state, self.sight());
-        let (named, mut users) = (&state.services.volumes.named, state.all_volume_users());
-        let sees =
-            |volume: OwnedVolume| volume.owner.users.iter().all(|it| sight.built_in(Some(it)));
-        let visible = named
-            .iter()
-            .filter(|(name, _)| sight.covers(name) && named.owned(name).is_some_and(sees));
-        let all = visible.map(|(name, binding)| {
-            let mut own = users.remove(name).unwrap_or_default();
-            own.services.retain(|id| {
-                state
-                    .services
-                    .service(id)
-                    .is_some_and(|row| sight.service(id, &row.spec))
-            });
-            own.jobs.retain(|job| {
-                state
-                    .jobs
-                    .job(job)
-                    .is_some_and(|row| visibility::sees(&sight, job, row))
-            });
-            let services = own.services.iter().map(ToString::to_string);
-            let used_by = services.chain(own.jobs.iter().map(ToString::to_string));
-            describe(view, name, binding.agent, used_by.collect())
+pub(in crate::v1) fn named_volumes(call: &Call<'_>, view: &View) -> NamedVolumeList {
+    let (state, sight) = (&view.state, call.sight());
+    let (named, mut users) = (&state.services.volumes.named, state.all_volume_users());
+    let sees = |volume: OwnedVolume| volume.owner.users.iter().all(|it| sight.built_in(Some(it)));
+    let visible = named
+        .iter()
+        .filter(|(name, _)| sight.covers(name) && named.owned(name).is_some_and(sees));
+    let all = visible.map(|(name, binding)| {
+        let mut own = users.remove(name).unwrap_or_default();
+        own.services.retain(|id| {
+            state
+                .services
+                .service(id)
+                .is_some_and(|row| sight.service(id, &row.spec))
         });
-        NamedVolumeList {
-            named_volumes: all.collect(),
-        }
+        own.jobs.retain(|job| {
+            state
+                .jobs
+                .job(job)
+                .is_some_and(|row| visibility::sees(&sight, job, row))
+        });
+        let services = own.services.iter().map(ToString::to_string);
+        let used_by = services.chain(own.jobs.iter().map(ToString::to_string));
+        describe(view, name, binding.agent, used_by.collect())
+    });
+    NamedVolumeList {
+        named_volumes: all.collect(),
     }
+}
 
-    /// A volume that the caller may remove or replace, and its agent.
-    pub(in crate::v1) fn own_named(
-        &self,
-        view: &View,
-        name: &str,
-    ) -> Result<(AgentId, OwnedVolume), Box<Reply>> {
-        allowed(self.caller.may_change(name))?;
-        let named = &view.state.services.volumes.named;
-        let Some((binding, volume)) = named.get(name).zip(named.owned(name)) else {
-            let hint =
-                "a named volume is created when its first user starts; `shoal volumes` lists them";
-            return Err(problem(
-                StatusCode::NOT_FOUND,
-                format!("volume {name} does not exist"),
-                hint,
-            ));
-        };
-        self.may_remove(&Entry {
+/// A volume that the caller may remove or replace, and its agent.
+pub(in crate::v1) fn own_named(
+    call: &Call<'_>,
+    view: &View,
+    name: &str,
+) -> Result<(AgentId, OwnedVolume), Box<Reply>> {
+    allowed(call.caller.may_change(name))?;
+    let named = &view.state.services.volumes.named;
+    let Some((binding, volume)) = named.get(name).zip(named.owned(name)) else {
+        let hint =
+            "a named volume is created when its first user starts; `shoal volumes` lists them";
+        return Err(problem(
+            StatusCode::NOT_FOUND,
+            format!("volume {name} does not exist"),
+            hint,
+        ));
+    };
+    super::may_remove(
+        call,
+        &Entry {
             users: volume.owner.users.clone(),
             role: "*".to_owned(),
             ..Entry::default()
-        })?;
-        Ok((binding.agent, volume))
-    }
+        },
+    )?;
+    Ok((binding.agent, volume))
+}
 
-    pub(super) async fn remove_named(&self, view: &View, name: &str) -> Outcome {
-        let name = full_name(name);
-        let lost = lost::of_service(&view.state, &name);
-        if !lost.is_empty() && view.state.services.volumes.named.get(&name).is_none() {
-            return self.give_up(view, name, &lost).await;
-        }
-        let (agent, _) = self.own_named(view, &name)?;
-        let removed = describe(view, &name, agent, Vec::new());
-        view.state
-            .check_unused(&name)
-            .map_err(|it| refusal(&Refused::Service(it)))?;
-        let change = Change {
-            removed_volumes: [name.clone()].into(),
-            ..Change::default()
-        };
-        let findings = self.check(view, change).await?;
-        let command = ServicesCommand::RemoveVolume(name);
-        done(&self.master.ask(Request::ChangeServices(command)).await)?;
-        Ok(made(removed, findings))
+pub(super) async fn remove_named(call: &Call<'_>, view: &View, name: &str) -> Outcome {
+    let name = full_name(name);
+    let lost = lost::of_service(&view.state, &name);
+    if !lost.is_empty() && view.state.services.volumes.named.get(&name).is_none() {
+        return crate::v1::volume_data::lost::give_up(call, view, name, &lost).await;
     }
+    let (agent, _) = own_named(call, view, &name)?;
+    let removed = describe(view, &name, agent, Vec::new());
+    view.state
+        .check_unused(&name)
+        .map_err(|it| refusal(&Refused::Service(it)))?;
+    let change = Change {
+        removed_volumes: [name.clone()].into(),
+        ..Change::default()
+    };
+    let findings = call.check(view, change).await?;
+    let command = ServicesCommand::RemoveVolume(name);
+    done(&call.master.ask(Request::ChangeServices(command)).await)?;
+    Ok(made(removed, findings))
+}
 
-    /// A volume that no task and no move uses.
-    pub(super) fn idle_named(&self, view: &View, name: &str) -> Result<Destination, Box<Reply>> {
-        let (state, name) = (&view.state, full_name(name));
-        let (agent, volume) = self.own_named(view, &name)?;
-        if !state.volume_tasks(&name).is_empty()
-            || state
-                .services
-                .volumes
-                .named
-                .get(&name)
-                .is_some_and(|it| it.is_locked)
-        {
-            let hint = "scale its services to 0, and wait for its jobs and moves";
-            return Err(problem(
-                StatusCode::CONFLICT,
-                format!("volume {name} is in use"),
-                hint,
-            ));
-        }
-        Ok(Destination {
-            agent,
-            agent_name: agent_name(&view.state, agent),
-            volume,
-        })
+/// A volume that no task and no move uses.
+pub(super) fn idle_named(
+    call: &Call<'_>,
+    view: &View,
+    name: &str,
+) -> Result<Destination, Box<Reply>> {
+    let (state, name) = (&view.state, full_name(name));
+    let (agent, volume) = own_named(call, view, &name)?;
+    if !state.volume_tasks(&name).is_empty()
+        || state
+            .services
+            .volumes
+            .named
+            .get(&name)
+            .is_some_and(|it| it.is_locked)
+    {
+        let hint = "scale its services to 0, and wait for its jobs and moves";
+        return Err(problem(
+            StatusCode::CONFLICT,
+            format!("volume {name} is in use"),
+            hint,
+        ));
     }
+    Ok(Destination {
+        agent,
+        agent_name: agent_name(&view.state, agent),
+        volume,
+    })
 }

@@ -26,9 +26,12 @@ use super::super::names::agent_named;
 use super::super::offsite::session::Session;
 use super::super::offsite::{backups, blocking};
 use super::super::{Call, Outcome, allowed, done};
+use super::archives;
 use super::leader::count;
+use super::points;
 use super::points::{Among, At, Point, Scope};
 use super::records::{Part, now};
+use super::select;
 use super::select::{full_name, service};
 use super::{conflict, invalid, not_found};
 use crate::limits::{HTTP_STREAM_PIECES, LISTED_FILES, OFFSITE_PIECE_BYTES, POINT_EXPORT_START};
@@ -112,164 +115,164 @@ fn unreadable(error: &io::Error) -> Box<Reply> {
     }
 }
 
-impl Call<'_> {
-    /// Reading data needs the permissions to change it, and to see the sandboxes of its users.
-    pub(super) fn may_read_part(&self, part: &Part) -> Result<(), Box<Reply>> {
-        self.may_change_data(&part.name, &part.users)?;
-        (part.users.iter())
-            .try_for_each(|user| self.may(List::AccessSandboxes, Object::Named(user)))
-    }
+/// Reading data needs the permissions to change it, and to see the sandboxes of its users.
+pub(super) fn may_read_part(call: &Call<'_>, part: &Part) -> Result<(), Box<Reply>> {
+    select::may_change_data(call, &part.name, &part.users)?;
+    (part.users.iter()).try_for_each(|user| call.may(List::AccessSandboxes, Object::Named(user)))
+}
 
-    async fn open_archive(&self, point: &Point, part: &Part) -> Result<Archive, Box<Reply>> {
-        if point.repository.is_some() {
-            let session = Session::new(self.api, self.master).await;
-            let session = session.map_err(|it| unreadable(&it))?;
-            return Ok(Archive::Backup(Box::new((
-                session,
-                point.clone(),
-                part.clone(),
-            ))));
-        }
-        let source = Source::Snapshot {
-            id: point.record.id.clone(),
-            paths: vec![part.label()],
-        };
-        let response = self
-            .copier()
-            .export((point.record.agent(), &source), FREEZE)
-            .await;
-        Ok(Archive::Snapshot(
-            response.map_err(|it| it.reply())?.into_body(),
-        ))
+async fn open_archive(call: &Call<'_>, point: &Point, part: &Part) -> Result<Archive, Box<Reply>> {
+    if point.repository.is_some() {
+        let session = Session::new(call.api, call.master).await;
+        let session = session.map_err(|it| unreadable(&it))?;
+        return Ok(Archive::Backup(Box::new((
+            session,
+            point.clone(),
+            part.clone(),
+        ))));
     }
+    let source = Source::Snapshot {
+        id: point.record.id.clone(),
+        paths: vec![part.label()],
+    };
+    let response = super::copier(call)
+        .export((point.record.agent(), &source), FREEZE)
+        .await;
+    Ok(Archive::Snapshot(
+        response.map_err(|it| it.reply())?.into_body(),
+    ))
+}
 
-    /// The point and its one volume that a request selects.
-    async fn choose_volume(
-        &self,
-        state: &State,
-        wanted: &RestoreVolumes,
-    ) -> Result<(Point, Part), Box<Reply>> {
-        let name = full_name(&wanted.name);
-        allowed(self.caller.may_change(&name))?;
-        let scope = Scope::of(state, &name, wanted.index);
-        let at = At::parse(wanted.at.as_deref().or(wanted.snapshot.as_deref()), now())?;
-        // Each instance has its own points, so the newest of all would be that of any instance.
-        let homes =
-            service(state, &name).map_or(0, |row| state.services.homes_of(row.number).count());
-        if homes > 1 && matches!(at, At::Time(_)) {
-            self.select_group(state, &name, wanted.index)?;
-        }
-        let point = self
-            .choose_point(state, &scope, &at, Among::of(wanted))
-            .await?;
-        let mut parts = Vec::from_iter(
-            point
-                .record
-                .parts
-                .iter()
-                .filter(|it| scope.has(it))
-                .cloned(),
-        );
-        let part =
-            parts.swap_remove(self.choose_part(state, &name, &parts, wanted.path.as_deref())?);
-        self.may_read_part(&part)?;
-        Ok((point, part))
+/// The point and its one volume that a request selects.
+async fn choose_volume(
+    call: &Call<'_>,
+    state: &State,
+    wanted: &RestoreVolumes,
+) -> Result<(Point, Part), Box<Reply>> {
+    let name = full_name(&wanted.name);
+    allowed(call.caller.may_change(&name))?;
+    let scope = Scope::of(state, &name, wanted.index);
+    let at = At::parse(wanted.at.as_deref().or(wanted.snapshot.as_deref()), now())?;
+    // Each instance has its own points, so the newest of all would be that of any instance.
+    let homes = service(state, &name).map_or(0, |row| state.services.homes_of(row.number).count());
+    if homes > 1 && matches!(at, At::Time(_)) {
+        select::select_group(call, state, &name, wanted.index)?;
     }
+    let point = points::choose_point(call, state, &scope, &at, Among::of(wanted)).await?;
+    let mut parts = Vec::from_iter(
+        point
+            .record
+            .parts
+            .iter()
+            .filter(|it| scope.has(it))
+            .cloned(),
+    );
+    let part = parts.swap_remove(archives::choose_part(
+        state,
+        &name,
+        &parts,
+        wanted.path.as_deref(),
+    )?);
+    may_read_part(call, &part)?;
+    Ok((point, part))
+}
 
-    async fn queried_volume(&self, state: &State) -> Result<(Point, Archive), Box<Reply>> {
-        let wanted = RestoreVolumes {
-            name: self.archive_name()?,
-            index: self.typed_parameter("index")?,
-            at: self.parameter("at"),
-            path: self.parameter("path"),
-            ..RestoreVolumes::default()
-        };
-        let (point, part) = self.choose_volume(state, &wanted).await?;
-        let archive = self.open_archive(&point, &part).await?;
-        Ok((point, archive))
-    }
+async fn queried_volume(call: &Call<'_>, state: &State) -> Result<(Point, Archive), Box<Reply>> {
+    let wanted = RestoreVolumes {
+        name: archives::archive_name(call)?,
+        index: super::typed_parameter(call, "index")?,
+        at: call.parameter("at"),
+        path: call.parameter("path"),
+        ..RestoreVolumes::default()
+    };
+    let (point, part) = choose_volume(call, state, &wanted).await?;
+    let archive = open_archive(call, &point, &part).await?;
+    Ok((point, archive))
+}
 
-    pub(super) async fn export_point(&self, state: &State) -> Outcome {
-        let (_, archive) = self.queried_volume(state).await?;
-        let mut reply = Reply::new(archive.stream(self.parameter("file")).await?);
-        reply
-            .headers_mut()
-            .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
-        Ok(reply)
-    }
+pub(super) async fn export_point(call: &Call<'_>, state: &State) -> Outcome {
+    let (_, archive) = queried_volume(call, state).await?;
+    let mut reply = Reply::new(archive.stream(call.parameter("file")).await?);
+    reply
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
+    Ok(reply)
+}
 
-    pub(super) async fn list_contents(&self) -> Outcome {
-        let state = self.volume_view().await?.state;
-        let (point, archive) = self.queried_volume(&state).await?;
-        let below = self.parameter("file").unwrap_or_default();
-        let listed = archive
-            .read(move |from| members::list(from, &below, LISTED_FILES))
-            .await;
-        let (all, truncated) = listed.map_err(|it| unreadable(&it))?;
-        let files = all.into_iter().map(|it| VolumeFile {
-            path: it.path.to_string_lossy().into_owned(),
-            kind: it.kind.to_owned(),
-            size_bytes: it.size_bytes,
-            modified: it.modified,
-        });
-        let contents = VolumeContents {
-            point: point.describe(&state),
-            files: files.collect(),
-            truncated,
-        };
-        Ok(reply::json(StatusCode::OK, &contents))
-    }
+pub(super) async fn list_contents(call: &Call<'_>) -> Outcome {
+    let state = super::volume_view(call).await?.state;
+    let (point, archive) = queried_volume(call, &state).await?;
+    let below = call.parameter("file").unwrap_or_default();
+    let listed = archive
+        .read(move |from| members::list(from, &below, LISTED_FILES))
+        .await;
+    let (all, truncated) = listed.map_err(|it| unreadable(&it))?;
+    let files = all.into_iter().map(|it| VolumeFile {
+        path: it.path.to_string_lossy().into_owned(),
+        kind: it.kind.to_owned(),
+        size_bytes: it.size_bytes,
+        modified: it.modified,
+    });
+    let contents = VolumeContents {
+        point: point.describe(&state),
+        files: files.collect(),
+        truncated,
+    };
+    Ok(reply::json(StatusCode::OK, &contents))
+}
 
-    /// The ledger gets the volume only once its data is complete, so no service can start on a part of it.
-    pub(super) async fn restore_into(
-        &self,
-        state: &State,
-        wanted: &RestoreVolumes,
-        name: String,
-    ) -> Outcome {
-        if !is_volume_name(&name) {
-            return Err(invalid(
-                format!("{name:.200} is not the name of a volume"),
-                "use a name such as shop/data-yesterday",
-            ));
-        }
-        let (point, part) = self.choose_volume(state, wanted).await?;
-        self.may_change_data(&name, &part.users)?;
-        check_unused(state, &name)?;
-        let agent = match &wanted.to {
-            Some(to) => agent_named(state, to)?,
-            None => agent_beside(state, &point, &part).ok_or_else(|| {
-                conflict(
-                    "the volume's agent is not connected".to_owned(),
-                    "choose an agent with --to",
-                )
-            })?,
-        };
-        let result = VolumeRestore::of_point(
-            point.describe(state),
-            point.as_snapshot(state),
-            state.agent_label(agent),
-        );
-        if wanted.dry_run {
-            return Ok(reply::json(StatusCode::OK, &result));
-        }
-        let created = clock::calendar().as_nanos().unsigned_abs();
-        let volume = OwnedVolume {
-            terms: named::terms(&name, created).into(),
-            owner: VolumeOwner {
-                service: name.clone(),
-                index: None,
-                users: part.users.clone(),
-            },
-        };
-        let body = self.open_archive(&point, &part).await?.stream(None).await?;
-        let installed = self.copier().import((agent, &volume), body).await;
-        count("import", &installed);
-        installed.map_err(|it| it.reply())?;
-        let command = transfers::add_volume(name, agent, created, part.users);
-        done(&self.master.ask(Request::ChangeServices(command)).await)?;
-        Ok(reply::json(StatusCode::OK, &result))
+/// The ledger gets the volume only once its data is complete, so no service can start on a part of it.
+pub(super) async fn restore_into(
+    call: &Call<'_>,
+    state: &State,
+    wanted: &RestoreVolumes,
+    name: String,
+) -> Outcome {
+    if !is_volume_name(&name) {
+        return Err(invalid(
+            format!("{name:.200} is not the name of a volume"),
+            "use a name such as shop/data-yesterday",
+        ));
     }
+    let (point, part) = choose_volume(call, state, wanted).await?;
+    select::may_change_data(call, &name, &part.users)?;
+    check_unused(state, &name)?;
+    let agent = match &wanted.to {
+        Some(to) => agent_named(state, to)?,
+        None => agent_beside(state, &point, &part).ok_or_else(|| {
+            conflict(
+                "the volume's agent is not connected".to_owned(),
+                "choose an agent with --to",
+            )
+        })?,
+    };
+    let result = VolumeRestore::of_point(
+        point.describe(state),
+        point.as_snapshot(state),
+        state.agent_label(agent),
+    );
+    if wanted.dry_run {
+        return Ok(reply::json(StatusCode::OK, &result));
+    }
+    let created = clock::calendar().as_nanos().unsigned_abs();
+    let volume = OwnedVolume {
+        terms: named::terms(&name, created).into(),
+        owner: VolumeOwner {
+            service: name.clone(),
+            index: None,
+            users: part.users.clone(),
+        },
+    };
+    let body = open_archive(call, &point, &part)
+        .await?
+        .stream(None)
+        .await?;
+    let installed = super::copier(call).import((agent, &volume), body).await;
+    count("import", &installed);
+    installed.map_err(|it| it.reply())?;
+    let command = transfers::add_volume(name, agent, created, part.users);
+    done(&call.master.ask(Request::ChangeServices(command)).await)?;
+    Ok(reply::json(StatusCode::OK, &result))
 }
 
 fn check_unused(state: &State, name: &str) -> Result<(), Box<Reply>> {

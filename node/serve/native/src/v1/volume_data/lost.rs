@@ -7,6 +7,7 @@ use shoal_master::{Request, State, View};
 use shoal_serve_core::review::made;
 use shoal_v1::named_volumes::NamedVolume;
 
+use super::select;
 use super::select::subjects;
 use crate::v1::{Call, Outcome, done};
 
@@ -31,31 +32,29 @@ pub(in crate::v1) fn of_service(state: &State, name: &str) -> Vec<Subject> {
     }
 }
 
-impl Call<'_> {
-    /// Keeps their snapshots and backups.
-    pub(in crate::v1) async fn give_up(
-        &self,
-        view: &View,
-        name: String,
-        lost: &[Subject],
-    ) -> Outcome {
-        self.select_volumes(&view.state, &name, None)?;
-        let findings = self.check(view, Change::default()).await?;
-        for subject in lost {
-            let command = set_snapshotted(subject, false);
-            done(&self.master.ask(Request::ChangeServices(command)).await)?;
-        }
-        let agent = lost
-            .iter()
-            .find_map(|it| view.state.services.volumes.agent_of(it));
-        let agent = agent.map(|it| it.to_string()).unwrap_or_default();
-        let removed = NamedVolume {
-            name,
-            agent_id: agent.clone(),
-            agent,
-            agent_status: "gone".to_owned(),
-            used_by: Vec::new(),
-        };
-        Ok(made(removed, findings))
+/// Keeps their snapshots and backups.
+pub(in crate::v1) async fn give_up(
+    call: &Call<'_>,
+    view: &View,
+    name: String,
+    lost: &[Subject],
+) -> Outcome {
+    select::select_volumes(call, &view.state, &name, None)?;
+    let findings = call.check(view, Change::default()).await?;
+    for subject in lost {
+        let command = set_snapshotted(subject, false);
+        done(&call.master.ask(Request::ChangeServices(command)).await)?;
     }
+    let agent = lost
+        .iter()
+        .find_map(|it| view.state.services.volumes.agent_of(it));
+    let agent = agent.map(|it| it.to_string()).unwrap_or_default();
+    let removed = NamedVolume {
+        name,
+        agent_id: agent.clone(),
+        agent,
+        agent_status: "gone".to_owned(),
+        used_by: Vec::new(),
+    };
+    Ok(made(removed, findings))
 }

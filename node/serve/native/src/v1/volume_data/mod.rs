@@ -36,85 +36,83 @@ enum Slow {
     Rehearse,
 }
 
-impl Call<'_> {
-    pub(super) async fn volume_data(&self, route: VolumeRoute) -> Outcome {
-        match route {
-            VolumeRoute::Transfers => self.list_transfers().await,
-            VolumeRoute::Move => self.move_volumes().await,
-            VolumeRoute::Cancel => self.cancel_transfer().await,
-            VolumeRoute::Acknowledge => self.acknowledge_losses().await,
-            VolumeRoute::Restore => self.restore_volumes().await,
-            VolumeRoute::RestorePoints => self.slowly(Slow::Points).await,
-            VolumeRoute::Contents => self.slowly(Slow::Contents).await,
-            VolumeRoute::Rehearse => self.slowly(Slow::Rehearse).await,
-            VolumeRoute::Snapshot => self.take_snapshots().await,
-            VolumeRoute::Snapshots => self.list_snapshots().await,
-            VolumeRoute::DeleteSnapshot(id) => self.delete_snapshot(&id).await,
-            VolumeRoute::Export => self.export_volume().await,
-            VolumeRoute::Compare => self.compare_files().await,
-            VolumeRoute::Import | VolumeRoute::WriteFiles => unreachable!("its body is streamed"),
+pub(super) async fn volume_data(call: &Call<'_>, route: VolumeRoute) -> Outcome {
+    match route {
+        VolumeRoute::Transfers => transfers::list_transfers(call).await,
+        VolumeRoute::Move => transfers::move_volumes(call).await,
+        VolumeRoute::Cancel => transfers::cancel_transfer(call).await,
+        VolumeRoute::Acknowledge => transfers::acknowledge_losses(call).await,
+        VolumeRoute::Restore => restore::restore_volumes(call).await,
+        VolumeRoute::RestorePoints => slowly(call, Slow::Points).await,
+        VolumeRoute::Contents => slowly(call, Slow::Contents).await,
+        VolumeRoute::Rehearse => slowly(call, Slow::Rehearse).await,
+        VolumeRoute::Snapshot => snapshots::take_snapshots(call).await,
+        VolumeRoute::Snapshots => snapshots::list_snapshots(call).await,
+        VolumeRoute::DeleteSnapshot(id) => snapshots::delete_snapshot(call, &id).await,
+        VolumeRoute::Export => archives::export_volume(call).await,
+        VolumeRoute::Compare => sync::compare_files(call).await,
+        VolumeRoute::Import | VolumeRoute::WriteFiles => unreachable!("its body is streamed"),
+    }
+}
+
+/// Answers in a task of its own, which keeps the connection alive and continues if the client leaves.
+async fn slowly(call: &Call<'_>, request: Slow) -> Outcome {
+    if let Some(name) = call.parameter("name") {
+        shoal_auth::audit::request::name_object(&select::full_name(&name));
+    }
+    let (api, caller, master) = (call.api.clone(), call.caller.clone(), call.master.clone());
+    let (query, headers, body) = (
+        call.query.map(str::to_owned),
+        call.headers.clone(),
+        call.body.to_vec(),
+    );
+    patiently(async move {
+        let call = &Call {
+            api: &api,
+            caller: &caller,
+            master: &master,
+            query: query.as_deref(),
+            review: Default::default(),
+            headers: &headers,
+            body: &body,
+        };
+        match request {
+            Slow::Points => points::list_points(call).await,
+            Slow::Contents => contents::list_contents(call).await,
+            Slow::Restore => restore::restore(call).await,
+            Slow::Rehearse => rehearsal::rehearse(call).await,
         }
-    }
+    })
+    .await
+}
 
-    /// Answers in a task of its own, which keeps the connection alive and continues if the client leaves.
-    async fn slowly(&self, request: Slow) -> Outcome {
-        if let Some(name) = self.parameter("name") {
-            shoal_auth::audit::request::name_object(&select::full_name(&name));
-        }
-        let (api, caller, master) = (self.api.clone(), self.caller.clone(), self.master.clone());
-        let (query, headers, body) = (
-            self.query.map(str::to_owned),
-            self.headers.clone(),
-            self.body.to_vec(),
-        );
-        patiently(async move {
-            let call = Call {
-                api: &api,
-                caller: &caller,
-                master: &master,
-                query: query.as_deref(),
-                review: Default::default(),
-                headers: &headers,
-                body: &body,
-            };
-            match request {
-                Slow::Points => call.list_points().await,
-                Slow::Contents => call.list_contents().await,
-                Slow::Restore => call.restore().await,
-                Slow::Rehearse => call.rehearse().await,
-            }
-        })
-        .await
-    }
+async fn volume_view(call: &Call<'_>) -> Result<View, Box<Reply>> {
+    view_with(call, Feature::VolumeCopies).await
+}
 
-    async fn volume_view(&self) -> Result<View, Box<Reply>> {
-        self.view_with(Feature::VolumeCopies).await
+/// The current ledger, if its level has a feature.
+pub(super) async fn view_with(call: &Call<'_>, feature: Feature) -> Result<View, Box<Reply>> {
+    let view = call.ask_for_view(shoal_master::Request::Read).await?;
+    match view.state.level().supports(feature) {
+        true => Ok(view),
+        false => Err(Box::new(refusal(&Refused::NeedsLevel(feature.level())))),
     }
+}
 
-    /// The current ledger, if its level has a feature.
-    pub(super) async fn view_with(&self, feature: Feature) -> Result<View, Box<Reply>> {
-        let view = self.ask_for_view(shoal_master::Request::Read).await?;
-        match view.state.level().supports(feature) {
-            true => Ok(view),
-            false => Err(Box::new(refusal(&Refused::NeedsLevel(feature.level())))),
-        }
+fn copier(call: &Call<'_>) -> Copier {
+    Copier {
+        tunnels: call.api.tunnels.clone(),
+        master: call.master.clone(),
     }
+}
 
-    fn copier(&self) -> Copier {
-        Copier {
-            tunnels: self.api.tunnels.clone(),
-            master: self.master.clone(),
-        }
-    }
-
-    /// A query parameter that is not a string.
-    pub(super) fn typed_parameter<T: std::str::FromStr>(
-        &self,
-        name: &str,
-    ) -> Result<Option<T>, Box<Reply>> {
-        let parsed = self.parameter(name).map(|text| text.parse()).transpose();
-        parsed.map_err(|_| invalid(format!("the parameter `{name}` is invalid"), ""))
-    }
+/// A query parameter that is not a string.
+pub(super) fn typed_parameter<T: std::str::FromStr>(
+    call: &Call<'_>,
+    name: &str,
+) -> Result<Option<T>, Box<Reply>> {
+    let parsed = call.parameter(name).map(|text| text.parse()).transpose();
+    parsed.map_err(|_| invalid(format!("the parameter `{name}` is invalid"), ""))
 }
 
 fn conflict(why: String, hint: &str) -> Box<Reply> {

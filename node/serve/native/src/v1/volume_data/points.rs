@@ -217,138 +217,137 @@ impl Scope {
 /// The backups that were found, and why the list may lack one.
 type Backups = (Vec<Point>, io::Result<()>);
 
-impl Call<'_> {
-    pub(super) async fn list_points(&self) -> Outcome {
-        let state = self.volume_view().await?.state;
-        let scope = Scope::below(
-            &state,
-            &full_name(&self.parameter("name").unwrap_or_default()),
-        );
-        let found = self.stored_backups(&state, &scope).await;
-        let (mut all, outcome) = found.unwrap_or_else(|error| (Vec::new(), Err(error)));
-        all.extend(self.snapshots_in(&state, &scope));
-        all.sort_by_key(|it| it.record.taken);
-        let list = RestorePointList {
-            restore_points: all.iter().map(|it| it.describe(&state)).collect(),
-            incomplete: outcome.err().map(|it| self.explain(&it)),
-        };
-        Ok(reply::json(StatusCode::OK, &list))
-    }
+pub(super) async fn list_points(call: &Call<'_>) -> Outcome {
+    let state = super::volume_view(call).await?.state;
+    let scope = Scope::below(
+        &state,
+        &full_name(&call.parameter("name").unwrap_or_default()),
+    );
+    let found = stored_backups(call, &state, &scope).await;
+    let (mut all, outcome) = found.unwrap_or_else(|error| (Vec::new(), Err(error)));
+    all.extend(snapshots_in(call, &state, &scope));
+    all.sort_by_key(|it| it.record.taken);
+    let list = RestorePointList {
+        restore_points: all.iter().map(|it| it.describe(&state)).collect(),
+        incomplete: outcome.err().map(|it| explain(call, &it)),
+    };
+    Ok(reply::json(StatusCode::OK, &list))
+}
 
-    /// The error of the target can name the bucket and other sites, which a token with a prefix must not see.
-    fn explain(&self, error: &io::Error) -> String {
-        match self.sight().prefix() {
-            None => format!("cannot read all off-site backups: {error}"),
-            Some(_) => "cannot read all off-site backups; `shoal backup verify` shows an admin why"
-                .to_owned(),
+/// The error of the target can name the bucket and other sites, which a token with a prefix must not see.
+fn explain(call: &Call<'_>, error: &io::Error) -> String {
+    match call.sight().prefix() {
+        None => format!("cannot read all off-site backups: {error}"),
+        Some(_) => {
+            "cannot read all off-site backups; `shoal backup verify` shows an admin why".to_owned()
         }
     }
+}
 
-    fn snapshots_in(&self, state: &State, scope: &Scope) -> Vec<Point> {
-        let (mut all, sight) = (SnapshotRecord::all(state), self.sight());
-        all.retain(|it| it.parts.iter().any(|part| scope.has(part)) && is_visible(it, &sight));
-        all.into_iter().map(Point::of_snapshot).collect()
-    }
+fn snapshots_in(call: &Call<'_>, state: &State, scope: &Scope) -> Vec<Point> {
+    let (mut all, sight) = (SnapshotRecord::all(state), call.sight());
+    all.retain(|it| it.parts.iter().any(|part| scope.has(part)) && is_visible(it, &sight));
+    all.into_iter().map(Point::of_snapshot).collect()
+}
 
-    /// Oldest first within each repository.
-    async fn stored_backups(&self, state: &State, scope: &Scope) -> io::Result<Backups> {
-        let Some(target) = TargetRecord::of(&state.records) else {
-            return Ok((Vec::new(), Ok(())));
-        };
-        let (names, scope) = (scope.repositories(state, &target), scope.clone());
-        let (session, _slot) = (
-            Session::new(self.api, self.master).await?,
-            READERS.acquire().await,
-        );
-        let listing = blocking(move || {
-            let (mut all, mut outcome) = (Vec::new(), Ok(()));
-            for name in names {
-                let (found, checked) = backups::list(&session, &name, |it| {
-                    it.parts.iter().any(|it| scope.has(it))
-                })?;
-                let repository = Some(name);
-                all.extend(found.into_iter().map(|record| Point {
-                    record,
-                    repository: repository.clone(),
-                }));
-                outcome = outcome.and(checked);
-            }
-            Ok((all, outcome))
-        });
-        let (mut all, outcome) = listing.await?;
-        let sight = self.sight();
-        all.retain(|it| is_visible(&it.record, &sight));
+/// Oldest first within each repository.
+async fn stored_backups(call: &Call<'_>, state: &State, scope: &Scope) -> io::Result<Backups> {
+    let Some(target) = TargetRecord::of(&state.records) else {
+        return Ok((Vec::new(), Ok(())));
+    };
+    let (names, scope) = (scope.repositories(state, &target), scope.clone());
+    let (session, _slot) = (
+        Session::new(call.api, call.master).await?,
+        READERS.acquire().await,
+    );
+    let listing = blocking(move || {
+        let (mut all, mut outcome) = (Vec::new(), Ok(()));
+        for name in names {
+            let (found, checked) = backups::list(&session, &name, |it| {
+                it.parts.iter().any(|it| scope.has(it))
+            })?;
+            let repository = Some(name);
+            all.extend(found.into_iter().map(|record| Point {
+                record,
+                repository: repository.clone(),
+            }));
+            outcome = outcome.and(checked);
+        }
         Ok((all, outcome))
-    }
+    });
+    let (mut all, outcome) = listing.await?;
+    let sight = call.sight();
+    all.retain(|it| is_visible(&it.record, &sight));
+    Ok((all, outcome))
+}
 
-    /// Never falls back to an older point because a newer one cannot be read.
-    pub(super) async fn choose_point(
-        &self,
-        state: &State,
-        scope: &Scope,
-        at: &At,
-        among: Among,
-    ) -> Result<Point, Box<Reply>> {
-        let name = &scope.name;
-        let hint =
-            format!("`shoal volumes restore-points {name}` lists the points, and --at selects one");
-        let mut all = match among {
-            Among::All => self.snapshots_in(state, scope),
-            Among::Backups(_) => Vec::new(),
-        };
-        let is_wanted = |it: &Point| match at {
-            At::Id(id) => it.record.id == *id,
-            At::Time(time) => {
-                let is_lost = it.repository.is_none() && it.record.is_lost(state);
-                it.record.taken <= *time && scope.is_current(state, it) && !is_lost
-            }
-        };
-        let skip = match among {
-            Among::Backups(skip) => skip,
-            Among::All => None,
-        };
-        all.retain(is_wanted);
-        if all.is_empty() || matches!(at, At::Time(_)) {
-            let unread = |error: io::Error| conflict(self.explain(&error), &hint);
-            let (mut backups, outcome) = self.stored_backups(state, scope).await.map_err(unread)?;
-            if skip.is_none() && matches!(at, At::Time(_)) {
-                outcome.map_err(unread)?;
-            }
-            backups.retain(is_wanted);
-            backups.truncate(backups.len().saturating_sub(skip.unwrap_or(0)));
-            // Each kind has an order that no clock affects. Only the choice between the two needs the time.
-            let newer = backups.pop().filter(|it| {
-                all.last()
-                    .is_none_or(|own| own.record.taken < it.record.taken)
-            });
-            all.extend(newer);
+/// Never falls back to an older point because a newer one cannot be read.
+pub(super) async fn choose_point(
+    call: &Call<'_>,
+    state: &State,
+    scope: &Scope,
+    at: &At,
+    among: Among,
+) -> Result<Point, Box<Reply>> {
+    let name = &scope.name;
+    let hint =
+        format!("`shoal volumes restore-points {name}` lists the points, and --at selects one");
+    let mut all = match among {
+        Among::All => snapshots_in(call, state, scope),
+        Among::Backups(_) => Vec::new(),
+    };
+    let is_wanted = |it: &Point| match at {
+        At::Id(id) => it.record.id == *id,
+        At::Time(time) => {
+            let is_lost = it.repository.is_none() && it.record.is_lost(state);
+            it.record.taken <= *time && scope.is_current(state, it) && !is_lost
         }
-        let kinds = if among == Among::All {
-            "snapshot or backup"
-        } else {
-            "backup"
-        };
-        let which = match at {
-            At::Id(id) => format!(" {id}"),
-            At::Time(u64::MAX) => String::new(),
-            At::Time(_) => " from that time or earlier".to_owned(),
-        };
-        let found = all
-            .pop()
-            .ok_or_else(|| not_found(format!("{name:.200} has no {kinds}{which}"), &hint))?;
-        let RestorePoint {
-            id,
-            place,
-            available,
-            ..
-        } = found.describe(state);
-        match available {
-            true => Ok(found),
-            false => Err(conflict(
-                format!("snapshot {id} is on agent {place}, which is not connected or has lost it"),
-                &hint,
-            )),
+    };
+    let skip = match among {
+        Among::Backups(skip) => skip,
+        Among::All => None,
+    };
+    all.retain(is_wanted);
+    if all.is_empty() || matches!(at, At::Time(_)) {
+        let unread = |error: io::Error| conflict(explain(call, &error), &hint);
+        let (mut backups, outcome) = stored_backups(call, state, scope).await.map_err(unread)?;
+        if skip.is_none() && matches!(at, At::Time(_)) {
+            outcome.map_err(unread)?;
         }
+        backups.retain(is_wanted);
+        backups.truncate(backups.len().saturating_sub(skip.unwrap_or(0)));
+        // Each kind has an order that no clock affects. Only the choice between the two needs the time.
+        let newer = backups.pop().filter(|it| {
+            all.last()
+                .is_none_or(|own| own.record.taken < it.record.taken)
+        });
+        all.extend(newer);
+    }
+    let kinds = if among == Among::All {
+        "snapshot or backup"
+    } else {
+        "backup"
+    };
+    let which = match at {
+        At::Id(id) => format!(" {id}"),
+        At::Time(u64::MAX) => String::new(),
+        At::Time(_) => " from that time or earlier".to_owned(),
+    };
+    let found = all
+        .pop()
+        .ok_or_else(|| not_found(format!("{name:.200} has no {kinds}{which}"), &hint))?;
+    let RestorePoint {
+        id,
+        place,
+        available,
+        ..
+    } = found.describe(state);
+    match available {
+        true => Ok(found),
+        false => Err(conflict(
+            format!("snapshot {id} is on agent {place}, which is not connected or has lost it"),
+            &hint,
+        )),
     }
 }
 

@@ -21,47 +21,48 @@ use super::conflict;
 use super::leader::count;
 use super::points::At;
 use super::records::now;
+use super::select;
 
-impl Call<'_> {
-    pub(super) async fn rehearse(&self) -> Outcome {
-        let wanted: RehearseRestore = self.json()?;
-        let (state, at) = (
-            self.view_with(Feature::RestorePoints).await?.state,
-            At::parse(wanted.at.as_deref(), now())?,
-        );
-        let own = wanted
-            .name
-            .as_ref()
-            .map(|it| self.select_volumes(&state, it, None))
-            .transpose()?;
-        let session = Session::new(self.api, self.master).await;
-        let (session, mut items) = (
-            session.map_err(|it| conflict(it.to_string(), ""))?,
-            Vec::new(),
-        );
-        for (_, group) in groups(&state) {
-            let (parts, _) = contents(&state, &group.iter().cloned().collect());
-            let permitted = parts.iter().try_for_each(|it| self.may_read_part(it));
-            let permitted = permitted.and_then(|()| {
-                group
-                    .iter()
-                    .try_for_each(|it| self.may_manage_volumes(&state, it))
-            });
-            match &own {
-                Some(own) if own.iter().any(|it| group.contains(it)) => permitted?,
-                None if permitted.is_ok() && !parts.is_empty() => {}
-                Some(_) | None => continue,
-            }
-            let (session, state, at) = (session.clone(), state.clone(), at.clone());
-            let item = blocking(move || rehearse(&session, &state, &group, &at)).await;
-            items.push(item.map_err(|it| conflict(it.to_string(), ""))?);
+pub(super) async fn rehearse(call: &Call<'_>) -> Outcome {
+    let wanted: RehearseRestore = call.json()?;
+    let (state, at) = (
+        super::view_with(call, Feature::RestorePoints).await?.state,
+        At::parse(wanted.at.as_deref(), now())?,
+    );
+    let own = wanted
+        .name
+        .as_ref()
+        .map(|it| select::select_volumes(call, &state, it, None))
+        .transpose()?;
+    let session = Session::new(call.api, call.master).await;
+    let (session, mut items) = (
+        session.map_err(|it| conflict(it.to_string(), ""))?,
+        Vec::new(),
+    );
+    for (_, group) in groups(&state) {
+        let (parts, _) = contents(&state, &group.iter().cloned().collect());
+        let permitted = parts
+            .iter()
+            .try_for_each(|it| super::contents::may_read_part(call, it));
+        let permitted = permitted.and_then(|()| {
+            group
+                .iter()
+                .try_for_each(|it| select::may_manage_volumes(call, &state, it))
+        });
+        match &own {
+            Some(own) if own.iter().any(|it| group.contains(it)) => permitted?,
+            None if permitted.is_ok() && !parts.is_empty() => {}
+            Some(_) | None => continue,
         }
-        Ok(reply::json(StatusCode::OK, &OffsiteRestored { items }))
+        let (session, state, at) = (session.clone(), state.clone(), at.clone());
+        let item = blocking(move || rehearse_group(&session, &state, &group, &at)).await;
+        items.push(item.map_err(|it| conflict(it.to_string(), ""))?);
     }
+    Ok(reply::json(StatusCode::OK, &OffsiteRestored { items }))
 }
 
 /// Only the attempt to restore a backup is recorded, and not the choice of a time that has none.
-fn rehearse(
+fn rehearse_group(
     session: &Session,
     state: &State,
     group: &[Subject],

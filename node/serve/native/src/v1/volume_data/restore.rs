@@ -21,6 +21,8 @@ use super::super::names::agent_named;
 use super::super::offsite::session::Session;
 use super::super::offsite::{backups, blocking};
 use super::super::{Call, Outcome};
+use super::contents;
+use super::points;
 use super::points::{Among, At, Point, Scope};
 use super::records::{SnapshotRecord, now};
 use super::select::{self, agent_name, full_name};
@@ -32,201 +34,197 @@ fn names_point(wanted: &RestoreVolumes) -> bool {
     wanted.at.is_some() || Among::of(wanted) != Among::All
 }
 
-impl Call<'_> {
-    pub(super) async fn restore_volumes(&self) -> Outcome {
-        let wanted: RestoreVolumes = self.json()?;
-        if wanted.at.is_some() && wanted.snapshot.is_some() {
-            return Err(invalid(
-                "`at` and `snapshot` both name a point".to_owned(),
-                "omit one",
-            ));
-        }
-        // Clients of earlier releases expect every error in the status code.
-        match wanted.replace || wanted.into.is_some() || names_point(&wanted) {
-            true => self.slowly(super::Slow::Restore).await,
-            false => self.restore().await,
-        }
+pub(super) async fn restore_volumes(call: &Call<'_>) -> Outcome {
+    let wanted: RestoreVolumes = call.json()?;
+    if wanted.at.is_some() && wanted.snapshot.is_some() {
+        return Err(invalid(
+            "`at` and `snapshot` both name a point".to_owned(),
+            "omit one",
+        ));
     }
+    // Clients of earlier releases expect every error in the status code.
+    match wanted.replace || wanted.into.is_some() || names_point(&wanted) {
+        true => super::slowly(call, super::Slow::Restore).await,
+        false => restore(call).await,
+    }
+}
 
-    pub(super) async fn restore(&self) -> Outcome {
-        let wanted: RestoreVolumes = self.json()?;
-        if let Some(name) = wanted.into.as_deref().map(full_name) {
-            let state = self.view_with(Feature::RestorePoints).await?.state;
-            return self.restore_into(&state, &wanted, name).await;
-        }
-        let state = self.volume_view().await?.state;
-        let subject = self.select_group(&state, &wanted.name, wanted.index)?;
-        let agent = state.services.volumes.agent_of(&subject);
-        let living = agent.filter(|it| state.has_session(*it));
-        if let Some(agent) = living {
-            check_in_place(&state, agent, &wanted)?;
-            self.view_with(Feature::RestorePoints).await?;
-        } else if wanted.snapshot.is_none() && !names_point(&wanted) {
-            self.await_inventories(&state, &subject).await?;
-        }
-        let state = self.volume_view().await?.state;
-        let point = match living.is_some() || names_point(&wanted) {
-            true => self.permitted_point(&state, &subject, &wanted).await?,
-            false => Point::of_snapshot(choose_snapshot(&state, &subject, &wanted)?),
-        };
-        check_complete(&state, &subject, &point, &wanted)?;
-        let to = living.map_or_else(|| choose_target(&state, &subject, &point, &wanted), Ok)?;
-        let users = state
-            .moves_with(&subject)
+pub(super) async fn restore(call: &Call<'_>) -> Outcome {
+    let wanted: RestoreVolumes = call.json()?;
+    if let Some(name) = wanted.into.as_deref().map(full_name) {
+        let state = super::view_with(call, Feature::RestorePoints).await?.state;
+        return contents::restore_into(call, &state, &wanted, name).await;
+    }
+    let state = super::volume_view(call).await?.state;
+    let subject = super::select::select_group(call, &state, &wanted.name, wanted.index)?;
+    let agent = state.services.volumes.agent_of(&subject);
+    let living = agent.filter(|it| state.has_session(*it));
+    if let Some(agent) = living {
+        check_in_place(&state, agent, &wanted)?;
+        super::view_with(call, Feature::RestorePoints).await?;
+    } else if wanted.snapshot.is_none() && !names_point(&wanted) {
+        await_inventories(call, &state, &subject).await?;
+    }
+    let state = super::volume_view(call).await?.state;
+    let point = match living.is_some() || names_point(&wanted) {
+        true => permitted_point(call, &state, &subject, &wanted).await?,
+        false => Point::of_snapshot(choose_snapshot(&state, &subject, &wanted)?),
+    };
+    check_complete(&state, &subject, &point, &wanted)?;
+    let to = living.map_or_else(|| choose_target(&state, &subject, &point, &wanted), Ok)?;
+    let users = state
+        .moves_with(&subject)
+        .into_iter()
+        .flat_map(|it| select::services_of(&state, &it));
+    let mut restore = VolumeRestore {
+        must_be_off: agent
+            .filter(|_| living.is_none())
+            .and_then(|it| select::known_agent(&state, it)),
+        in_place: living.is_some(),
+        services: BTreeSet::from_iter(users.map(|it| it.to_string()))
             .into_iter()
-            .flat_map(|it| select::services_of(&state, &it));
-        let mut restore = VolumeRestore {
-            must_be_off: agent
-                .filter(|_| living.is_none())
-                .and_then(|it| select::known_agent(&state, it)),
-            in_place: living.is_some(),
-            services: BTreeSet::from_iter(users.map(|it| it.to_string()))
-                .into_iter()
-                .collect(),
-            ..VolumeRestore::of_point(
-                point.describe(&state),
-                point.as_snapshot(&state),
-                agent_name(&state, to),
-            )
+            .collect(),
+        ..VolumeRestore::of_point(
+            point.describe(&state),
+            point.as_snapshot(&state),
+            agent_name(&state, to),
+        )
+    };
+    let is_user = |id: &ServiceId, _: &ServiceSpec| restore.services.contains(&id.to_string());
+    restore.findings = Vec::from_iter(agent.and_then(|it| stale_copy(&state, it, is_user)));
+    if !wanted.dry_run {
+        let start = Start {
+            ignore_constraints: wanted.ignore_constraints,
+            ..Start::of_move(subject, to)
         };
-        let is_user = |id: &ServiceId, _: &ServiceSpec| restore.services.contains(&id.to_string());
-        restore.findings = Vec::from_iter(agent.and_then(|it| stale_copy(&state, it, is_user)));
-        if !wanted.dry_run {
-            let start = Start {
-                ignore_constraints: wanted.ignore_constraints,
-                ..Start::of_move(subject, to)
-            };
-            restore.transfer = Some(
-                self.start_restore(&state, start, point, (&wanted, &restore))
-                    .await?,
-            );
-        }
-        Ok(reply::json(StatusCode::OK, &restore))
+        restore.transfer =
+            Some(start_restore(call, &state, start, point, (&wanted, &restore)).await?);
     }
+    Ok(reply::json(StatusCode::OK, &restore))
+}
 
-    /// The point that a request names, if the caller may read all that the restore takes from it.
-    async fn permitted_point(
-        &self,
-        state: &State,
-        subject: &Subject,
-        wanted: &RestoreVolumes,
-    ) -> Result<Point, Box<Reply>> {
-        let scope = Scope::of(state, &full_name(&wanted.name), wanted.index);
-        let at = At::parse(wanted.at.as_deref().or(wanted.snapshot.as_deref()), now())?;
-        let mut point = self
-            .choose_point(state, &scope, &at, Among::of(wanted))
-            .await?;
-        let group = state.moves_with(subject);
-        point
-            .record
-            .parts
-            .retain(|it| group.contains(&Subject::parse(&it.subject)));
-        if point.record.parts.is_empty() {
-            let why = format!(
-                "{} {} is of a removed service with the same name",
-                point.kind(),
-                point.record.id
-            );
-            return Err(conflict(
-                why,
-                "restore it with --into, or pipe `shoal volumes export --at` into `shoal volumes import`",
-            ));
-        }
-        point
-            .record
-            .parts
-            .iter()
-            .try_for_each(|it| self.may_read_part(it))?;
-        Ok(point)
+/// The point that a request names, if the caller may read all that the restore takes from it.
+async fn permitted_point(
+    call: &Call<'_>,
+    state: &State,
+    subject: &Subject,
+    wanted: &RestoreVolumes,
+) -> Result<Point, Box<Reply>> {
+    let scope = Scope::of(state, &full_name(&wanted.name), wanted.index);
+    let at = At::parse(wanted.at.as_deref().or(wanted.snapshot.as_deref()), now())?;
+    let mut point = points::choose_point(call, state, &scope, &at, Among::of(wanted)).await?;
+    let group = state.moves_with(subject);
+    point
+        .record
+        .parts
+        .retain(|it| group.contains(&Subject::parse(&it.subject)));
+    if point.record.parts.is_empty() {
+        let why = format!(
+            "{} {} is of a removed service with the same name",
+            point.kind(),
+            point.record.id
+        );
+        return Err(conflict(
+            why,
+            "restore it with --into, or pipe `shoal volumes export --at` into `shoal volumes import`",
+        ));
     }
+    point
+        .record
+        .parts
+        .iter()
+        .try_for_each(|it| contents::may_read_part(call, it))?;
+    Ok(point)
+}
 
-    /// A backup first becomes a temporary snapshot on the target, while the service keeps running.
-    async fn start_restore(
-        &self,
-        state: &State,
-        mut start: Start,
-        point: Point,
-        (wanted, plan): (&RestoreVolumes, &VolumeRestore),
-    ) -> Result<VolumeTransfer, Box<Reply>> {
-        let source = match point.repository {
-            None => Restore::of_lost(point.record.id.clone(), point.record.agent()),
-            Some(name) => {
-                if let Some(running) = state.services.volumes.transfers.running(&start.subject) {
-                    let why = || {
-                        conflict(
-                            "a move or a restore is in progress".to_owned(),
-                            "see `shoal volumes moves`",
-                        )
-                    };
-                    return (running.backup == Some(point.record.id))
-                        .then(|| describe(state, running))
-                        .ok_or_else(why);
-                }
-                if let Some(agent) = plan.must_be_off.as_ref().filter(|_| !wanted.machine_is_off) {
-                    let hint = format!("run `shoal gone {agent}`, or pass --machine-is-off");
-                    return Err(conflict(
-                        format!("agent {agent} may still run the service"),
-                        &hint,
-                    ));
-                }
-                let failed = |error| {
+/// A backup first becomes a temporary snapshot on the target, while the service keeps running.
+async fn start_restore(
+    call: &Call<'_>,
+    state: &State,
+    mut start: Start,
+    point: Point,
+    (wanted, plan): (&RestoreVolumes, &VolumeRestore),
+) -> Result<VolumeTransfer, Box<Reply>> {
+    let source = match point.repository {
+        None => Restore::of_lost(point.record.id.clone(), point.record.agent()),
+        Some(name) => {
+            if let Some(running) = state.services.volumes.transfers.running(&start.subject) {
+                let why = || {
                     conflict(
-                        format!("cannot download the backup: {error}"),
-                        "nothing was changed; --at selects another",
+                        "a move or a restore is in progress".to_owned(),
+                        "see `shoal volumes moves`",
                     )
                 };
-                let (session, to) = (
-                    Session::new(self.api, self.master).await.map_err(failed)?,
-                    start.to,
-                );
-                blocking(move || backups::stage(&session, &name, &point.record, to))
-                    .await
-                    .map_err(failed)?
+                return (running.backup == Some(point.record.id))
+                    .then(|| describe(state, running))
+                    .ok_or_else(why);
             }
-        };
-        start.restore = Some(Restore {
-            is_machine_off: wanted.machine_is_off,
-            kind: if plan.in_place {
-                RestoreKind::InPlace
-            } else {
-                RestoreKind::Lost
-            },
-            ..source
-        });
-        self.change_transfer(&start.subject.clone(), transfers::start(start))
-            .await
-    }
+            if let Some(agent) = plan.must_be_off.as_ref().filter(|_| !wanted.machine_is_off) {
+                let hint = format!("run `shoal gone {agent}`, or pass --machine-is-off");
+                return Err(conflict(
+                    format!("agent {agent} may still run the service"),
+                    &hint,
+                ));
+            }
+            let failed = |error| {
+                conflict(
+                    format!("cannot download the backup: {error}"),
+                    "nothing was changed; --at selects another",
+                )
+            };
+            let (session, to) = (
+                Session::new(call.api, call.master).await.map_err(failed)?,
+                start.to,
+            );
+            blocking(move || backups::stage(&session, &name, &point.record, to))
+                .await
+                .map_err(failed)?
+        }
+    };
+    start.restore = Some(Restore {
+        is_machine_off: wanted.machine_is_off,
+        kind: if plan.in_place {
+            RestoreKind::InPlace
+        } else {
+            RestoreKind::Lost
+        },
+        ..source
+    });
+    super::transfers::change_transfer(call, &start.subject.clone(), transfers::start(start)).await
+}
 
-    /// Waits until the ledger has the newest snapshots on the connected agents that may hold some. A session can
-    /// outlast a cut of the uplink, so it does not prove that an agent's last report is current.
-    async fn await_inventories(&self, state: &State, subject: &Subject) -> Result<(), Box<Reply>> {
-        let all = SnapshotRecord::all(state);
-        let mut agents = BTreeSet::from_iter(
-            all.iter()
-                .filter(|it| it.covers(subject))
-                .map(SnapshotRecord::agent),
-        );
-        agents.extend(inventory::connected_members(state, subject).unwrap_or_default());
-        agents.retain(|it| state.has_session(*it) && inventory::is_reported_by(state, *it));
-        let mut checks = JoinSet::new();
-        for agent in &agents {
-            checks.spawn(timeout(
-                INVENTORY_WAIT,
-                reported(self.copier(), *agent, subject.key()),
-            ));
-        }
-        while let Some(result) = checks.join_next().await {
-            if let Ok(Ok(Some(agent))) = result {
-                agents.remove(&agent);
-            }
-        }
-        let Some(late) = agents.first().map(|it| agent_name(state, *it)) else {
-            return Ok(());
-        };
-        let why =
-            format!("agent {late} has not reported its snapshots yet, and may have a newer one");
-        Err(conflict(why, "try again, or select one with --snapshot"))
+/// Waits until the ledger has the newest snapshots on the connected agents that may hold some. A session can
+/// outlast a cut of the uplink, so it does not prove that an agent's last report is current.
+async fn await_inventories(
+    call: &Call<'_>,
+    state: &State,
+    subject: &Subject,
+) -> Result<(), Box<Reply>> {
+    let all = SnapshotRecord::all(state);
+    let mut agents = BTreeSet::from_iter(
+        all.iter()
+            .filter(|it| it.covers(subject))
+            .map(SnapshotRecord::agent),
+    );
+    agents.extend(inventory::connected_members(state, subject).unwrap_or_default());
+    agents.retain(|it| state.has_session(*it) && inventory::is_reported_by(state, *it));
+    let mut checks = JoinSet::new();
+    for agent in &agents {
+        checks.spawn(timeout(
+            INVENTORY_WAIT,
+            reported(super::copier(call), *agent, subject.key()),
+        ));
     }
+    while let Some(result) = checks.join_next().await {
+        if let Ok(Ok(Some(agent))) = result {
+            agents.remove(&agent);
+        }
+    }
+    let Some(late) = agents.first().map(|it| agent_name(state, *it)) else {
+        return Ok(());
+    };
+    let why = format!("agent {late} has not reported its snapshots yet, and may have a newer one");
+    Err(conflict(why, "try again, or select one with --snapshot"))
 }
 
 fn check_in_place(

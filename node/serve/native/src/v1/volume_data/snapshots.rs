@@ -26,89 +26,90 @@ use super::leader::count;
 use super::records::{self, Part, SnapshotRecord};
 use super::{conflict, not_found, select};
 
-impl Call<'_> {
-    pub(super) async fn list_snapshots(&self) -> Outcome {
-        let (view, sight) = (self.view().await?, self.sight());
-        let mut all = SnapshotRecord::all(&view.state);
-        all.retain(|it| records::is_visible(it, &sight));
-        if let Some(name) = self.parameter("name").as_deref().map(select::full_name) {
-            let subjects = select::subjects(&view.state, &name);
-            all.retain(|it| {
-                it.parts.iter().any(|part| part.name == name)
-                    || subjects.iter().any(|own| it.covers(own))
-            });
-        }
-        let snapshots = all
-            .iter()
-            .map(|it| records::describe(it, &view.state))
-            .collect();
-        Ok(listing(&view, &VolumeSnapshotList { snapshots }))
+pub(super) async fn list_snapshots(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (call.view().await?, call.sight());
+    let mut all = SnapshotRecord::all(&view.state);
+    all.retain(|it| records::is_visible(it, &sight));
+    if let Some(name) = call.parameter("name").as_deref().map(select::full_name) {
+        let subjects = select::subjects(&view.state, &name);
+        all.retain(|it| {
+            it.parts.iter().any(|part| part.name == name)
+                || subjects.iter().any(|own| it.covers(own))
+        });
     }
+    let snapshots = all
+        .iter()
+        .map(|it| records::describe(it, &view.state))
+        .collect();
+    Ok(listing(&view, &VolumeSnapshotList { snapshots }))
+}
 
-    pub(super) async fn take_snapshots(&self) -> Outcome {
-        let VolumeSelector { name, index } = self.json()?;
-        let (state, copier) = (self.volume_view().await?.state, self.copier());
-        let subjects = select::one_per_group(&state, self.select_volumes(&state, &name, index)?);
-        patiently(async move {
-            let mut snapshots = Vec::new();
-            for subject in &subjects {
-                let failed = |why| {
-                    count::<(), ()>("snapshot", &Err(()));
-                    conflict(format!("cannot take a snapshot of {name}: {why}"), "")
-                };
-                snapshots.push(take(&copier, subject).await.map_err(failed)?);
-            }
-            Ok(reply::json(
-                StatusCode::OK,
-                &VolumeSnapshotList { snapshots },
-            ))
-        })
-        .await
-    }
-
-    pub(super) fn find_snapshot(
-        &self,
-        state: &State,
-        id: &str,
-    ) -> Result<SnapshotRecord, Box<Reply>> {
-        let found = state.records.get::<SnapshotRecord>(id);
-        let hint = "`shoal volumes snapshots` lists the snapshots";
-        found
-            .filter(|it| records::is_visible(it, &self.sight()))
-            .ok_or_else(|| not_found(format!("snapshot {id:.200} does not exist"), hint))
-    }
-
-    pub(super) async fn delete_snapshot(&self, id: &str) -> Outcome {
-        let state = self.volume_view().await?.state;
-        let record = self.find_snapshot(&state, id)?;
-        record
-            .parts
-            .iter()
-            .try_for_each(|it| self.may_change_data(&it.name, &it.users))?;
-        let discards = self.typed_parameter("discard_data")? == Some(true);
-        let check = |state: &State| {
-            if !is_removable(state, &record) {
-                let why = format!("snapshot {id} is being restored, or its agent is not connected");
-                return Err(conflict(why, "try again later"));
-            }
-            if !discards && is_only_copy(state, &record) {
-                let why = format!("snapshot {id} may be the only copy of its data");
-                let hint = "`shoal volumes export --snapshot` saves it; --discard-data deletes it permanently";
-                return Err(conflict(why, hint));
-            }
-            Ok(record.clone())
-        };
-        check(&state)?;
-        let removed =
-            records::commit(self.master, None, |state| Vec::from_iter(check(state))).await;
-        if removed.map_err(|it| refusal(&it))?.is_empty() {
-            return Err(Box::new(refusal(&shoal_master::Refused::Conflict)));
+pub(super) async fn take_snapshots(call: &Call<'_>) -> Outcome {
+    let VolumeSelector { name, index } = call.json()?;
+    let (state, copier) = (super::volume_view(call).await?.state, super::copier(call));
+    let subjects = select::one_per_group(
+        &state,
+        super::select::select_volumes(call, &state, &name, index)?,
+    );
+    patiently(async move {
+        let mut snapshots = Vec::new();
+        for subject in &subjects {
+            let failed = |why| {
+                count::<(), ()>("snapshot", &Err(()));
+                conflict(format!("cannot take a snapshot of {name}: {why}"), "")
+            };
+            snapshots.push(take(&copier, subject).await.map_err(failed)?);
         }
-        if state.has_session(record.agent()) {
-            delete(&self.copier(), record.agent(), id).await;
+        Ok(reply::json(
+            StatusCode::OK,
+            &VolumeSnapshotList { snapshots },
+        ))
+    })
+    .await
+}
+
+pub(super) fn find_snapshot(
+    call: &Call<'_>,
+    state: &State,
+    id: &str,
+) -> Result<SnapshotRecord, Box<Reply>> {
+    let found = state.records.get::<SnapshotRecord>(id);
+    let hint = "`shoal volumes snapshots` lists the snapshots";
+    found
+        .filter(|it| records::is_visible(it, &call.sight()))
+        .ok_or_else(|| not_found(format!("snapshot {id:.200} does not exist"), hint))
+}
+
+pub(super) async fn delete_snapshot(call: &Call<'_>, id: &str) -> Outcome {
+    let state = super::volume_view(call).await?.state;
+    let record = find_snapshot(call, &state, id)?;
+    record
+        .parts
+        .iter()
+        .try_for_each(|it| super::select::may_change_data(call, &it.name, &it.users))?;
+    let discards = super::typed_parameter(call, "discard_data")? == Some(true);
+    let check = |state: &State| {
+        if !is_removable(state, &record) {
+            let why = format!("snapshot {id} is being restored, or its agent is not connected");
+            return Err(conflict(why, "try again later"));
         }
-        Ok(reply::json(StatusCode::OK, &Empty {}))
+        if !discards && is_only_copy(state, &record) {
+            let why = format!("snapshot {id} may be the only copy of its data");
+            let hint =
+                "`shoal volumes export --snapshot` saves it; --discard-data deletes it permanently";
+            return Err(conflict(why, hint));
+        }
+        Ok(record.clone())
+    };
+    check(&state)?;
+    let removed = records::commit(call.master, None, |state| Vec::from_iter(check(state))).await;
+    if removed.map_err(|it| refusal(&it))?.is_empty() {
+        return Err(Box::new(refusal(&shoal_master::Refused::Conflict)));
     }
+    if state.has_session(record.agent()) {
+        delete(&super::copier(call), record.agent(), id).await;
+    }
+    Ok(reply::json(StatusCode::OK, &Empty {}))
 }
 
 /// Whether one of its volumes has neither its original nor another snapshot on a connected agent.

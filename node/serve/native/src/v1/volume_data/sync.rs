@@ -27,75 +27,84 @@ use tokio::time::sleep;
 use super::super::copy::Copier;
 use super::super::trash::patiently;
 use super::super::{Call, Outcome, allowed, refusal};
+use super::archives;
 use super::baseline::{Merger, fits};
 use super::leader::count;
 use super::{conflict, invalid, select};
 use crate::limits::{BASELINE_BYTES, EDITS_RETRY, FILES_NAME_BYTES, OVERWRITE_PATHS};
 
-impl Call<'_> {
-    pub(super) async fn compare_files(&self) -> Outcome {
-        let mut request: CompareFiles = self.json()?;
-        request.name = select::full_name(&request.name);
-        if request.name.len() > FILES_NAME_BYTES
-            || !fits(request.files.keys())
-            || request.overwrite.len() > OVERWRITE_PATHS
-        {
-            return Err(invalid(
-                "the name is too long, or there are too many paths".to_owned(),
-                "",
-            ));
-        }
-        let (state, copier) = (self.volume_view().await?.state, self.copier());
-        self.may_edit(&state, &request.name)?;
-        patiently(async move {
-            Ok(reply::json(
-                StatusCode::OK,
-                &compare(&copier, &state, &request).await?,
-            ))
-        })
-        .await
+pub(super) async fn compare_files(call: &Call<'_>) -> Outcome {
+    let mut request: CompareFiles = call.json()?;
+    request.name = select::full_name(&request.name);
+    if request.name.len() > FILES_NAME_BYTES
+        || !fits(request.files.keys())
+        || request.overwrite.len() > OVERWRITE_PATHS
+    {
+        return Err(invalid(
+            "the name is too long, or there are too many paths".to_owned(),
+            "",
+        ));
     }
+    let (state, copier) = (super::volume_view(call).await?.state, super::copier(call));
+    may_edit(call, &state, &request.name)?;
+    patiently(async move {
+        Ok(reply::json(
+            StatusCode::OK,
+            &compare(&copier, &state, &request).await?,
+        ))
+    })
+    .await
+}
 
-    pub(super) async fn write_files(&self, files: Incoming) -> Outcome {
-        let (name, state) = (self.archive_name()?, self.volume_view().await?.state);
-        let generation =
-            self.may_write_files(&state, &name, self.typed_parameter("generation")?)?;
-        let (copier, lease) = (self.copier(), Lease::of(self.api, Door::Node, self.caller));
-        patiently(async move {
-            let written = lease
-                .during(write(&copier, &state, &name, generation, files))
-                .await;
-            written.ok_or_else(lapsed)?.map_err(|it| it.reply(&name))?;
-            Ok(reply::json(StatusCode::OK, &FilesWritten { generation }))
-        })
-        .await
-    }
+pub(super) async fn write_files(call: &Call<'_>, files: Incoming) -> Outcome {
+    let (name, state) = (
+        archives::archive_name(call)?,
+        super::volume_view(call).await?.state,
+    );
+    let generation = may_write_files(
+        call,
+        &state,
+        &name,
+        super::typed_parameter(call, "generation")?,
+    )?;
+    let (copier, lease) = (
+        super::copier(call),
+        Lease::of(call.api, Door::Node, call.caller),
+    );
+    patiently(async move {
+        let written = lease
+            .during(write(&copier, &state, &name, generation, files))
+            .await;
+        written.ok_or_else(lapsed)?.map_err(|it| it.reply(&name))?;
+        Ok(reply::json(StatusCode::OK, &FilesWritten { generation }))
+    })
+    .await
+}
 
-    /// Checks that the caller may write files to a volume, and that `generation` is that of the last comparison.
-    pub(in crate::v1) fn may_write_files(
-        &self,
-        state: &State,
-        name: &str,
-        generation: Option<u64>,
-    ) -> Result<u64, Box<Reply>> {
-        self.may_edit(state, name)?;
-        let generation = generation
-            .filter(|it| is_current(state, name, *it))
-            .ok_or_else(|| changed(name))?;
-        locate(state, name).map_err(|why| conflict(why, ""))?;
-        Ok(generation)
-    }
+/// Checks that the caller may write files to a volume, and that `generation` is that of the last comparison.
+pub(in crate::v1) fn may_write_files(
+    call: &Call<'_>,
+    state: &State,
+    name: &str,
+    generation: Option<u64>,
+) -> Result<u64, Box<Reply>> {
+    may_edit(call, state, name)?;
+    let generation = generation
+        .filter(|it| is_current(state, name, *it))
+        .ok_or_else(|| changed(name))?;
+    locate(state, name).map_err(|why| conflict(why, ""))?;
+    Ok(generation)
+}
 
-    /// A comparison reveals contents, so it needs the permissions of an export too.
-    fn may_edit(&self, state: &State, name: &str) -> Result<(), Box<Reply>> {
-        allowed(self.caller.may_change(name))?;
-        let Some(volume) = state.services.volumes.named.owned(name) else {
-            return Ok(());
-        };
-        self.may_manage_volumes(state, &Subject::Named(name.to_owned()))?;
-        (volume.owner.users.iter())
-            .try_for_each(|it| self.may(List::AccessSandboxes, Object::Named(it)))
-    }
+/// A comparison reveals contents, so it needs the permissions of an export too.
+fn may_edit(call: &Call<'_>, state: &State, name: &str) -> Result<(), Box<Reply>> {
+    allowed(call.caller.may_change(name))?;
+    let Some(volume) = state.services.volumes.named.owned(name) else {
+        return Ok(());
+    };
+    super::select::may_manage_volumes(call, state, &Subject::Named(name.to_owned()))?;
+    (volume.owner.users.iter())
+        .try_for_each(|it| call.may(List::AccessSandboxes, Object::Named(it)))
 }
 
 /// Why edits were not written.

@@ -16,82 +16,80 @@ use super::super::{Call, Outcome, done, listing, unexpected};
 use super::conflict;
 use super::select::{self, agent_name, full_name};
 
-impl Call<'_> {
-    pub(super) async fn list_transfers(&self) -> Outcome {
-        let (view, sight) = (self.view().await?, self.sight());
-        let state = &view.state;
-        let mut all = Vec::from_iter(state.services.volumes.transfers.all());
-        all.retain(|it| select::is_visible(state, &sight, &it.name));
-        if let Some(name) = self.parameter("name").as_deref().map(full_name) {
-            let subjects = select::subjects(state, &name);
-            all.retain(|it| it.name == name || it.subjects().any(|own| subjects.contains(&own)));
-        }
-        all.sort_by_key(|it| it.id);
-        let transfers = all.into_iter().map(|it| describe(state, it)).collect();
-        Ok(listing(&view, &VolumeTransferList { transfers }))
+pub(super) async fn list_transfers(call: &Call<'_>) -> Outcome {
+    let (view, sight) = (call.view().await?, call.sight());
+    let state = &view.state;
+    let mut all = Vec::from_iter(state.services.volumes.transfers.all());
+    all.retain(|it| select::is_visible(state, &sight, &it.name));
+    if let Some(name) = call.parameter("name").as_deref().map(full_name) {
+        let subjects = select::subjects(state, &name);
+        all.retain(|it| it.name == name || it.subjects().any(|own| subjects.contains(&own)));
     }
+    all.sort_by_key(|it| it.id);
+    let transfers = all.into_iter().map(|it| describe(state, it)).collect();
+    Ok(listing(&view, &VolumeTransferList { transfers }))
+}
 
-    pub(super) async fn move_volumes(&self) -> Outcome {
-        let wanted: MoveVolumes = self.json()?;
-        let view = self.volume_view().await?;
-        let state = &view.state;
-        let subject = self.select_group(state, &wanted.name, wanted.index)?;
-        let to = agent_named(state, &wanted.to)?;
-        let users = state.services.services_using(state.moves_with(&subject));
-        let split = with_context(self.api, &view, &self.sight(), |it| of_move(it, &users, to));
-        let command = transfers::start(Start {
-            subject: subject.clone(),
-            to,
-            ignore_constraints: wanted.ignore_constraints,
-            restore: None,
-        });
-        let mut transfer = self.change_transfer(&subject, command).await?;
-        transfer.findings.extend(split);
-        Ok(reply::json(StatusCode::OK, &transfer))
-    }
+pub(super) async fn move_volumes(call: &Call<'_>) -> Outcome {
+    let wanted: MoveVolumes = call.json()?;
+    let view = super::volume_view(call).await?;
+    let state = &view.state;
+    let subject = super::select::select_group(call, state, &wanted.name, wanted.index)?;
+    let to = agent_named(state, &wanted.to)?;
+    let users = state.services.services_using(state.moves_with(&subject));
+    let split = with_context(call.api, &view, &call.sight(), |it| of_move(it, &users, to));
+    let command = transfers::start(Start {
+        subject: subject.clone(),
+        to,
+        ignore_constraints: wanted.ignore_constraints,
+        restore: None,
+    });
+    let mut transfer = change_transfer(call, &subject, command).await?;
+    transfer.findings.extend(split);
+    Ok(reply::json(StatusCode::OK, &transfer))
+}
 
-    pub(super) async fn cancel_transfer(&self) -> Outcome {
-        let VolumeSelector { name, index } = self.json()?;
-        let state = self.volume_view().await?.state;
-        let subject = self.select_group(&state, &name, index)?;
-        let Some(active) = state.services.volumes.transfers.running(&subject) else {
-            let why = format!("no move or restore of {} is in progress", full_name(&name));
-            return Err(conflict(why, "`shoal volumes moves` lists them"));
-        };
-        let transfer = self
-            .change_transfer(&subject, transfers::cancel(active.id))
-            .await?;
-        Ok(reply::json(StatusCode::OK, &transfer))
-    }
+pub(super) async fn cancel_transfer(call: &Call<'_>) -> Outcome {
+    let VolumeSelector { name, index } = call.json()?;
+    let state = super::volume_view(call).await?.state;
+    let subject = super::select::select_group(call, &state, &name, index)?;
+    let Some(active) = state.services.volumes.transfers.running(&subject) else {
+        let why = format!("no move or restore of {} is in progress", full_name(&name));
+        return Err(conflict(why, "`shoal volumes moves` lists them"));
+    };
+    let transfer = change_transfer(call, &subject, transfers::cancel(active.id)).await?;
+    Ok(reply::json(StatusCode::OK, &transfer))
+}
 
-    /// A loss that the ledger learns of meanwhile stays.
-    pub(super) async fn acknowledge_losses(&self) -> Outcome {
-        let VolumeSelector { name, index } = self.json()?;
-        let state = self.view_with(shoal_api::Feature::LostWrites).await?.state;
-        let subjects = Vec::from_iter(state.moves_with(&self.select_group(&state, &name, index)?));
-        let generations =
-            Vec::from_iter(subjects.iter().filter_map(|it| state.volume_generation(it)));
-        let acknowledged = LostWrites::unacknowledged(&generations);
-        if let Some(last) = acknowledged.last() {
-            let command = transfers::acknowledge(&subjects, last.until);
-            done(&self.master.ask(Request::ChangeServices(command)).await)?;
-        }
-        Ok(reply::json(
-            StatusCode::OK,
-            &AcknowledgedLosses { acknowledged },
-        ))
+/// A loss that the ledger learns of meanwhile stays.
+pub(super) async fn acknowledge_losses(call: &Call<'_>) -> Outcome {
+    let VolumeSelector { name, index } = call.json()?;
+    let state = super::view_with(call, shoal_api::Feature::LostWrites)
+        .await?
+        .state;
+    let subjects =
+        Vec::from_iter(state.moves_with(&super::select::select_group(call, &state, &name, index)?));
+    let generations = Vec::from_iter(subjects.iter().filter_map(|it| state.volume_generation(it)));
+    let acknowledged = LostWrites::unacknowledged(&generations);
+    if let Some(last) = acknowledged.last() {
+        let command = transfers::acknowledge(&subjects, last.until);
+        done(&call.master.ask(Request::ChangeServices(command)).await)?;
     }
+    Ok(reply::json(
+        StatusCode::OK,
+        &AcknowledgedLosses { acknowledged },
+    ))
+}
 
-    pub(super) async fn change_transfer(
-        &self,
-        subject: &Subject,
-        command: ServicesCommand,
-    ) -> Result<VolumeTransfer, Box<Reply>> {
-        done(&self.master.ask(Request::ChangeServices(command)).await)?;
-        let state = self.volume_view().await?.state;
-        let latest = state.services.volumes.transfers.latest(subject);
-        Ok(describe(&state, latest.ok_or_else(unexpected)?))
-    }
+pub(super) async fn change_transfer(
+    call: &Call<'_>,
+    subject: &Subject,
+    command: ServicesCommand,
+) -> Result<VolumeTransfer, Box<Reply>> {
+    done(&call.master.ask(Request::ChangeServices(command)).await)?;
+    let state = super::volume_view(call).await?.state;
+    let latest = state.services.volumes.transfers.latest(subject);
+    Ok(describe(&state, latest.ok_or_else(unexpected)?))
 }
 
 pub(super) fn describe(state: &State, transfer: &Transfer) -> VolumeTransfer {

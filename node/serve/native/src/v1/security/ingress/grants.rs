@@ -16,84 +16,83 @@ use shoal_v1::ingress::{IngressChange, IngressWildcard, IssuerDefinition};
 
 use super::{Call, changed_acme, check_level, check_settings, problem, store};
 use crate::ingress::stored;
+use crate::v1::security;
 
-impl Call<'_> {
-    pub(super) async fn set_issuer(&self, name: &str) -> Result<(), Box<Reply>> {
-        let key = match self.api.secrets_key() {
-            Some(key) => key,
-            None => self.trust()?.1,
-        };
-        let issuer = issuer(name, self.json()?, key).map_err(invalid)?;
-        let changed = self.change_grants(|settings| {
-            settings.issuers.insert(name.to_owned(), issuer.clone());
-            Ok(())
-        });
-        changed.await
-    }
+pub(super) async fn set_issuer(call: &Call<'_>, name: &str) -> Result<(), Box<Reply>> {
+    let key = match call.api.secrets_key() {
+        Some(key) => key,
+        None => security::trust(call)?.1,
+    };
+    let issuer = issuer(name, call.json()?, key).map_err(invalid)?;
+    let changed = change_grants(call, |settings| {
+        settings.issuers.insert(name.to_owned(), issuer.clone());
+        Ok(())
+    });
+    changed.await
+}
 
-    pub(super) async fn remove_issuer(&self, name: &str) -> Result<(), Box<Reply>> {
-        let changed = self.change_grants(|settings| {
-            settings
-                .issuers
-                .remove(name)
-                .map(drop)
-                .ok_or_else(|| missing("issuer", name))
-        });
-        changed.await
-    }
+pub(super) async fn remove_issuer(call: &Call<'_>, name: &str) -> Result<(), Box<Reply>> {
+    let changed = change_grants(call, |settings| {
+        settings
+            .issuers
+            .remove(name)
+            .map(drop)
+            .ok_or_else(|| missing("issuer", name))
+    });
+    changed.await
+}
 
-    pub(super) async fn set_wildcard(&self, name: &str) -> Result<(), Box<Reply>> {
-        let grant = wildcard(name, self.json()?).map_err(invalid)?;
-        let changed = self.change_grants(|settings| {
-            settings
-                .wildcards
-                .insert(name.to_ascii_lowercase(), grant.clone());
-            Ok(())
-        });
-        changed.await
-    }
+pub(super) async fn set_wildcard(call: &Call<'_>, name: &str) -> Result<(), Box<Reply>> {
+    let grant = wildcard(name, call.json()?).map_err(invalid)?;
+    let changed = change_grants(call, |settings| {
+        settings
+            .wildcards
+            .insert(name.to_ascii_lowercase(), grant.clone());
+        Ok(())
+    });
+    changed.await
+}
 
-    pub(super) async fn remove_wildcard(&self, name: &str) -> Result<(), Box<Reply>> {
-        let changed = self.change_grants(|settings| {
-            let removed = settings.wildcards.remove(&name.to_ascii_lowercase());
-            removed.map(drop).ok_or_else(|| missing("wildcard", name))
-        });
-        changed.await
-    }
+pub(super) async fn remove_wildcard(call: &Call<'_>, name: &str) -> Result<(), Box<Reply>> {
+    let changed = change_grants(call, |settings| {
+        let removed = settings.wildcards.remove(&name.to_ascii_lowercase());
+        removed.map(drop).ok_or_else(|| missing("wildcard", name))
+    });
+    changed.await
+}
 
-    /// Refuses a change that takes away what a service or a wildcard uses.
-    async fn change_grants(
-        &self,
-        change: impl Fn(&mut Settings) -> Result<(), Box<Reply>>,
-    ) -> Result<(), Box<Reply>> {
-        let state = self.view().await?.state;
-        check_level(&state, Feature::Issuers, &Settings::default())?;
-        let changed = self.update_records(|records, writes| {
-            let (old, mut new) = (stored(records), stored(records));
-            change(&mut new)?;
-            check_level(&state, Feature::Issuers, &new)?;
-            check_settings(&new).map_err(invalid)?;
-            let of_wildcard = new.wildcards.iter().find_map(|(name, grant)| {
-                Some((
-                    name.clone(),
-                    new.check_issuer(grant.issuer.as_deref()?, name).err()?,
-                ))
-            });
-            let of_service = state.services.services().find_map(|(id, row)| {
-                let why = new.refusal(id, &row.spec)?;
-                old.refusal(id, &row.spec)
-                    .is_none()
-                    .then(|| (id.to_string(), why))
-            });
-            if let Some((user, why)) = of_wildcard.or(of_service) {
-                let error = format!("{user} would not work after this change: {why}");
-                return Err(problem(StatusCode::CONFLICT, error, HINT));
-            }
-            store(records, writes, &old, &new);
-            Ok(())
+/// Refuses a change that takes away what a service or a wildcard uses.
+async fn change_grants(
+    call: &Call<'_>,
+    change: impl Fn(&mut Settings) -> Result<(), Box<Reply>>,
+) -> Result<(), Box<Reply>> {
+    let state = call.view().await?.state;
+    check_level(&state, Feature::Issuers, &Settings::default())?;
+    let changed = security::update_records(call, |records, writes| {
+        let (old, mut new) = (stored(records), stored(records));
+        change(&mut new)?;
+        check_level(&state, Feature::Issuers, &new)?;
+        check_settings(&new).map_err(invalid)?;
+        let of_wildcard = new.wildcards.iter().find_map(|(name, grant)| {
+            Some((
+                name.clone(),
+                new.check_issuer(grant.issuer.as_deref()?, name).err()?,
+            ))
         });
-        changed.await
-    }
+        let of_service = state.services.services().find_map(|(id, row)| {
+            let why = new.refusal(id, &row.spec)?;
+            old.refusal(id, &row.spec)
+                .is_none()
+                .then(|| (id.to_string(), why))
+        });
+        if let Some((user, why)) = of_wildcard.or(of_service) {
+            let error = format!("{user} would not work after this change: {why}");
+            return Err(problem(StatusCode::CONFLICT, error, HINT));
+        }
+        store(records, writes, &old, &new);
+        Ok(())
+    });
+    changed.await
 }
 
 const HINT: &str = "`shoal ingress status` lists the issuers, the wildcards and their host names";
