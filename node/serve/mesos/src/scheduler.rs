@@ -19,7 +19,7 @@ use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::{Inbound, Mail, Mailbox, Opened, connection};
-use shoal_master_shell::events::conduct::Deed;
+use shoal_master_shell::events::frameworks::Deed;
 use shoal_mesos::call::{Admitted, Received, Request as Asked, Standing, check_update, preserve};
 use shoal_mesos::codec::Codec;
 use shoal_mesos::event::{Audience, Surroundings, record, refusal};

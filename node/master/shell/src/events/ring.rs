@@ -10,7 +10,7 @@ use shoal_builtin::services::{Action, DeploymentEvent, InstanceEvent};
 use shoal_master::{EntryEvents, Event, EventKind, Position};
 use tokio::sync::watch;
 
-use super::conduct::Deed;
+use super::frameworks::Deed;
 use super::tally::Tally;
 use crate::limits;
 

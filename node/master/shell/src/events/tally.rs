@@ -11,7 +11,7 @@ use shoal_api::{FrameworkId, Source};
 use shoal_master::{Event, EventKind, KilledBy};
 use shoal_offers::RemovalCause;
 
-use super::conduct::{Deed, Frameworks};
+use super::frameworks::{Deed, Frameworks};
 
 /// An end of tasks: in which state, who said so, why.
 type End = (&'static str, &'static str, &'static str);
