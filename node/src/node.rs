@@ -30,7 +30,7 @@ use shoal_host::{clock, descriptors};
 use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::drive::{self, MasterParts, Search};
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_membership::{Config as GossipConfig, NodeTags, Profile};
 use shoal_peer::Identity;
 use shoal_pki::TrustStore;
@@ -141,7 +141,7 @@ fn new_api(
     keys: &Arc<Keys>,
     leave: Stopper,
 ) -> Arc<Api> {
-    let board = Arc::new(Board::new(config.http.advertise.clone(), started));
+    let board = Arc::new(StatusCache::new(config.http.advertise.clone(), started));
     let tunnels = Tunnels::new(config.peer.advertise.clone());
     let api = Api::new(board, policy(config), facts::of(config, isolation), tunnels);
     let credentials = config.credentials.as_ref();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_host::stop::Stop;
 use shoal_master::{Answer, Request, State};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_pki::ClusterKey;
 
 /// A running master.
@@ -14,7 +14,7 @@ pub struct Master {
     /// Reads and changes the ledger.
     pub mailbox: Mailbox,
     /// Signals changes of the ledger and of the leader.
-    pub board: Arc<Board>,
+    pub board: Arc<StatusCache>,
     /// The key of the secrets. Without one there are no certificates.
     pub key: Option<ClusterKey>,
     /// Whether agents get private keys without a node certificate, as in a development cluster on loopback.

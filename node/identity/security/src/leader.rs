@@ -11,7 +11,7 @@ use shoal_gossip_shell::tags;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master_shell::controllers::Driver;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_pki::ClusterKey;
 use shoal_pki::records::NodeRecord;
 
@@ -53,7 +53,7 @@ pub async fn evict(driver: Driver, key: ClusterKey) {
 }
 
 #[derive(Debug)]
-struct Nodes(ClusterKey, Arc<Board>);
+struct Nodes(ClusterKey, Arc<StatusCache>);
 
 impl NodeStore for Nodes {
     fn inputs(&self, records: &Records) -> Inputs {

@@ -8,7 +8,7 @@ use shoal_controllers::promotions::{Liveness, Promotions};
 use shoal_gossip_shell::tags;
 
 use crate::controllers::Driver;
-use crate::status_cache::Board;
+use crate::status_cache::StatusCache;
 
 /// Runs until it is dropped.
 pub async fn run(driver: Driver) {
@@ -20,7 +20,7 @@ pub async fn run(driver: Driver) {
 }
 
 #[derive(Debug)]
-struct Gossip(Arc<Board>);
+struct Gossip(Arc<StatusCache>);
 
 impl Liveness for Gossip {
     fn is_usable(&self, node: NodeId) -> bool {

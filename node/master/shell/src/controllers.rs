@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::drive::mailbox::Mailbox;
 use crate::limits::{CONTROLLER_RECOVERY, CONTROLLER_RESTART};
-use crate::status_cache::Board;
+use crate::status_cache::StatusCache;
 
 /// Runs one entry of [`Kind::ALL`] on this master.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub struct Driver {
     kind: Kind,
     master: Mailbox,
     /// The status cache of this node.
-    pub board: Arc<Board>,
+    pub board: Arc<StatusCache>,
 }
 
 /// The effects of one term that take time. They are aborted when the term ends.
@@ -62,7 +62,7 @@ type Running<'a> = Pin<&'a mut (dyn Future<Output = Result<Infallible, JoinError
 
 impl Driver {
     /// The driver for the controller `kind`.
-    pub fn new(kind: Kind, master: Mailbox, board: Arc<Board>) -> Driver {
+    pub fn new(kind: Kind, master: Mailbox, board: Arc<StatusCache>) -> Driver {
         counter(&catalogue::CONTROLLER_ROUNDS, &[kind.name()]).increment(0);
         Driver {
             kind,

@@ -16,7 +16,7 @@ use shoal_pki::records::NodeRecord;
 use crate::controllers::Driver;
 use crate::drive::mailbox::Mailbox;
 use crate::records;
-use crate::status_cache::Board;
+use crate::status_cache::StatusCache;
 
 /// Runs until it is dropped.
 pub async fn run(driver: Driver) {
@@ -62,7 +62,7 @@ pub async fn forget(master: &Mailbox, node: NodeId) -> Result<(), Refused> {
 }
 
 #[derive(Debug)]
-struct Gossip(Arc<Board>);
+struct Gossip(Arc<StatusCache>);
 
 impl Source for Gossip {
     fn members(&self) -> Arc<[Member]> {

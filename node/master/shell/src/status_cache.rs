@@ -26,7 +26,7 @@ pub struct AppliedRecords {
 
 /// The board. Written by the drives, read by anybody; each reading is of one moment.
 #[derive(Debug)]
-pub struct Board {
+pub struct StatusCache {
     http: HostPort,
     started: Timestamp,
     members: watch::Sender<Arc<[Member]>>,
@@ -46,10 +46,10 @@ pub struct Board {
     kv: broadcast::Sender<Arc<shoal_kv::Applied>>,
 }
 
-impl Board {
+impl StatusCache {
     /// An empty board of a node that started then and whose API is there.
-    pub fn new(http: HostPort, started: Timestamp) -> Board {
-        Board {
+    pub fn new(http: HostPort, started: Timestamp) -> StatusCache {
+        StatusCache {
             http,
             started,
             members: watch::Sender::default(),
@@ -87,12 +87,12 @@ impl Board {
         *self.disk_full.borrow()
     }
 
-    /// Follows [`Board::is_disk_full`].
+    /// Follows [`StatusCache::is_disk_full`].
     pub fn watch_disk_full(&self) -> watch::Receiver<bool> {
         self.disk_full.subscribe()
     }
 
-    /// Sets [`Board::is_disk_full`].
+    /// Sets [`StatusCache::is_disk_full`].
     pub fn set_disk_full(&self, is_full: bool) {
         self.disk_full.send_replace(is_full);
     }

@@ -81,7 +81,7 @@ mod tests {
     use shoal_auth::authorize::{Policy, Reach};
     use shoal_auth::credentials::{Credentials, Realm};
     use shoal_master_shell::drive::tunnels::Tunnels;
-    use shoal_master_shell::status_cache::Board;
+    use shoal_master_shell::status_cache::StatusCache;
 
     /// Every route with every method that it takes.
     fn requests() -> Vec<(Door, &'static str, String, Routed)> {
@@ -102,7 +102,7 @@ mod tests {
         let file = folder.path().join("credentials");
         let known = r#"{"credentials": [{"principal": "ops", "secret": "hush"}]}"#;
         std::fs::write(&file, known).unwrap();
-        let board = Board::new(HostPort::new("127.0.0.1", 1), Timestamp::default());
+        let board = StatusCache::new(HostPort::new("127.0.0.1", 1), Timestamp::default());
         let here = Tunnels::new(HostPort::new("127.0.0.1", 1));
         let api = Api::new(
             Arc::new(board),

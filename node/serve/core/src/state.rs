@@ -15,7 +15,7 @@ use shoal_master_shell::backups::Backups;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::metrics::Cluster;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_pki::{ClusterKey, TrustStore};
 use shoal_routes::hub::Hub;
 use tokio::sync::{Notify, Semaphore};
@@ -29,7 +29,7 @@ use crate::{counters, followers, limits, lines, streams};
 #[derive(Debug)]
 pub struct Api {
     /// What the machines last said.
-    pub board: Arc<Board>,
+    pub board: Arc<StatusCache>,
     /// Who may do what.
     pub policy: Policy,
     /// The master of this node, from its start on.
@@ -134,7 +134,7 @@ impl Api {
     }
 
     /// For one node, whose master, if it is one, has not started.
-    pub fn new(board: Arc<Board>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
+    pub fn new(board: Arc<StatusCache>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
         Api {
             board,
             policy,

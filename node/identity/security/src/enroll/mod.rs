@@ -18,7 +18,7 @@ use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::MasterInfo;
 use shoal_master_shell::records;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_peer::Connection;
 use shoal_pki::fingerprint::Fingerprint;
 use shoal_pki::records::NodeRecord;
@@ -118,7 +118,7 @@ async fn enroll(master: &Master, application: &Application) -> Result<(Grant, No
 }
 
 /// The masters that a new node can contact: those in the ledger that are not evicted.
-pub fn masters(board: &Board, records: &Records) -> Vec<MasterInfo> {
+pub fn masters(board: &StatusCache, records: &Records) -> Vec<MasterInfo> {
     let mut masters = board.masters().to_vec();
     masters.retain(|master| {
         let record = records.get::<NodeRecord>(&master.node.to_string());

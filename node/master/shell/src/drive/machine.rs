@@ -29,7 +29,7 @@ use super::level::LevelGuard;
 use super::mailbox::{KvReply, Mail, Opened, Outbound, Reply, Waiting};
 use super::outbox::Letters;
 use crate::limits;
-use crate::status_cache::Board;
+use crate::status_cache::StatusCache;
 
 /// How the thread ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub struct Machine {
     level: LevelGuard,
     replies: mpsc::UnboundedSender<Reply>,
     addresses: Addresses,
-    board: Arc<Board>,
+    board: Arc<StatusCache>,
     sessions: BTreeMap<Conn, Outbound<MasterMessage>>,
     /// What agents are to be told, once all that is to be done is known.
     letters: Letters,
@@ -115,7 +115,7 @@ pub struct Parts {
     /// The other masters.
     pub addresses: Addresses,
     /// Where it shows itself.
-    pub board: Arc<Board>,
+    pub board: Arc<StatusCache>,
 }
 
 /// The runtime of the thread, on which the connections between masters are to be served.

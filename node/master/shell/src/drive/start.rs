@@ -24,7 +24,7 @@ use super::settings::MasterSettings;
 use super::tunnels::Tunnels;
 use super::{feed, inbound};
 use crate::limits;
-use crate::status_cache::Board;
+use crate::status_cache::StatusCache;
 
 /// What a master is made of.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct MasterParts<'a> {
     /// Its folder.
     pub data: &'a mut DataDirectory,
     /// Where it shows itself.
-    pub board: Arc<Board>,
+    pub board: Arc<StatusCache>,
     /// Connections to the peer port.
     pub connections: mpsc::Receiver<Connection>,
     /// What changes among the members.

@@ -19,7 +19,7 @@ use super::channels::{Channel, Channels, KINDS, PostForm, Way};
 use super::{form, mail, post, services};
 use crate::controllers::Driver;
 use crate::limits::NOTIFY_TRY;
-use crate::status_cache::Board;
+use crate::status_cache::StatusCache;
 
 /// Runs the controller. `key` decrypts the stored channels.
 pub async fn run(driver: Driver, of_file: Channels, key: Option<ClusterKey>) {
@@ -78,7 +78,7 @@ pub async fn test(channel: &Channel) -> Result<(), String> {
 
 /// Stops early on a slow channel, so that the ledger records the deliveries soon, and when the channel is removed.
 async fn send_batch(
-    board: Arc<Board>,
+    board: Arc<StatusCache>,
     record: ChannelRecord,
     channel: Result<Channel, String>,
     batch: Vec<Notification>,

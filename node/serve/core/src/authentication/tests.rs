@@ -13,7 +13,7 @@ use shoal_auth::limits::GUESSES;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::ReplyBody;
 use shoal_master_shell::drive::tunnels::Tunnels;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::NodeRecord;
 use tokio::sync::mpsc;
@@ -67,7 +67,7 @@ impl Node {
         let founding = Founding::new(permissive, clock::calendar()).unwrap();
         let trust = founding.write(data.path(), NodeId(1), record, String::new());
         let here = || HostPort::new("127.0.0.1", 1);
-        let board = Arc::new(Board::new(here(), Timestamp::default()));
+        let board = Arc::new(StatusCache::new(here(), Timestamp::default()));
         let policy = Policy {
             reach: Reach::Insecure,
             acls: acls.map(|text| Arc::new(Acls::parse(text).unwrap())),

@@ -9,7 +9,7 @@ use shoal_api::Index;
 use shoal_host::clock;
 use shoal_http::query::{queries, query};
 use shoal_master::Position;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_serve_core::followers::{Ended, Follower, Kind};
 use shoal_serve_core::reader::Reader;
 
@@ -56,7 +56,7 @@ impl Call<'_> {
 
 /// Writes one client's events until either side is gone, or the client is too far behind.
 struct Pump {
-    board: Arc<Board>,
+    board: Arc<StatusCache>,
     at: Position,
     kinds: Vec<String>,
     plans: Plans,
@@ -149,7 +149,7 @@ mod tests {
     #[tokio::test]
     async fn one_entry_with_much_in_it_is_many_pieces() {
         let address = HostPort::new("127.0.0.1", 5050);
-        let board = Arc::new(Board::new(address, Timestamp::default()));
+        let board = Arc::new(StatusCache::new(address, Timestamp::default()));
         board.events().put(EntryEvents {
             index: Index(1),
             events: (0..2_000).map(ended).collect(),

@@ -17,7 +17,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, EventKind, Position, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::events::ring::start_of;
-use shoal_master_shell::status_cache::Board;
+use shoal_master_shell::status_cache::StatusCache;
 use shoal_serve_core::followers::{Ended, Follower, Kind};
 use shoal_serve_core::reader::Reader;
 use shoal_serve_core::visibility::Seen;
@@ -215,7 +215,7 @@ fn full() -> Box<Reply> {
 
 /// Writes one client's events until either side is gone.
 struct Pump {
-    board: Arc<Board>,
+    board: Arc<StatusCache>,
     filter: Filter,
     /// What was looked at ends before this.
     at: Position,
@@ -322,7 +322,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_falls_behind_is_told_where_to_begin() {
-        let board = Arc::new(Board::new(
+        let board = Arc::new(StatusCache::new(
             HostPort::new("127.0.0.1", 5050),
             Timestamp::default(),
         ));
