@@ -14,7 +14,7 @@ pub const TUNNELS: usize = 1024;
 /// How long a request waits for its tunnel. Ours: the agent may be reconnecting to another master.
 pub const TUNNEL_WAIT: Duration = Duration::from_secs(6);
 /// How often the request for a tunnel is resent to the agent.
-pub const TUNNEL_AGAIN: Duration = Duration::from_secs(1);
+pub const TUNNEL_RESEND: Duration = Duration::from_secs(1);
 
 /// Channels for notifications in a master's file, and again in the ledger. More: refused. Ours.
 pub const NOTIFY_CHANNELS: usize = 32;
@@ -37,11 +37,11 @@ pub const EVENTS_KEPT: usize = 65_536;
 /// Approximate size of the kept ledger events. More: the oldest are dropped. Ours.
 pub const EVENTS_KEPT_BYTES: usize = 16 * 1024 * 1024;
 
-/// Messages queued for one agent. The queue may exceed `patient` only while the agent keeps reading, such as after a
-/// reconnect. More than `most`: its session is closed.
+/// Messages queued for one agent. The queue may exceed `soft` only while the agent keeps reading, such as after a
+/// reconnect. More than `hard`: its session is closed.
 pub const AGENT_MESSAGES: Bound = Bound {
-    patient: 8 * 1024,
-    most: 262_144,
+    soft: 8 * 1024,
+    hard: 262_144,
 };
 /// The initial size of the buffer that encodes a message to an agent. Ours: a small launch fits.
 pub const PEER_MESSAGE_BYTES: usize = 256;
@@ -57,13 +57,13 @@ pub const LONG_ENTRY_BYTES: usize = 4 * 1024;
 pub const MANY_AGENTS: usize = 16;
 /// How long a master batches messages after it has written to [`MANY_AGENTS`] agents. Ours: a few entries of a busy
 /// master.
-pub const LETTERS_PAUSE: Duration = Duration::from_millis(20);
+pub const OUTBOX_PAUSE: Duration = Duration::from_millis(20);
 /// Messages to agents in one batch. Full: the batch is sent immediately. Ours.
-pub const LETTERS_WAITING: usize = 1_024;
+pub const OUTBOX_MESSAGES: usize = 1_024;
 /// The longest time that the state machine sleeps.
 pub const MACHINE_SLEEP: Duration = Duration::from_secs(1);
 /// Requests queued for the disk. Full: the state machine waits.
-pub const DISK_ORDERS: usize = 256;
+pub const DISK_REQUESTS: usize = 256;
 /// Peers that forward commands without being masters. More: they get no replies.
 pub const GUESTS: usize = 16;
 
@@ -80,9 +80,9 @@ pub const EXPORT: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug)]
 pub struct Bound {
     /// The soft limit. The queue may exceed it while the peer keeps reading, because a burst is not the reader's fault.
-    pub patient: usize,
+    pub soft: usize,
     /// The hard limit.
-    pub most: usize,
+    pub hard: usize,
 }
 /// The free space that a scheduled backup leaves on its disk, besides twice the size of the previous backup.
 pub const BACKUP_HEADROOM_BYTES: u64 = 256 << 20;

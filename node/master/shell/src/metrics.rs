@@ -202,7 +202,7 @@ impl Cluster {
         let mut tasks = [0_u32; TASKS.len()];
         tasks[0] = u32::try_from(view.state.runs.waiting().count()).unwrap_or(u32::MAX);
         for task in offers.tasks() {
-            if let Some(at) = place(task.row.state_seen()) {
+            if let Some(at) = task_label_index(task.row.state_seen()) {
                 tasks[at] += 1;
             }
         }
@@ -223,7 +223,7 @@ fn set_all(gauges: &[Gauge], counts: &[u32]) {
 }
 
 /// Where a state stands in [`TASKS`]; nowhere once the task is over.
-fn place(state: TaskState) -> Option<usize> {
+fn task_label_index(state: TaskState) -> Option<usize> {
     match state {
         TaskState::Staging => Some(1),
         TaskState::Starting => Some(2),

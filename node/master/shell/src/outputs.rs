@@ -17,7 +17,7 @@ use crate::drive::mailbox::Mailbox;
 use crate::limits::OUTPUT_TRY;
 
 /// The agent cannot be asked at the moment.
-struct Away;
+struct AgentUnavailable;
 
 /// Runs the controller.
 pub async fn run(driver: Driver) {
@@ -46,7 +46,7 @@ async fn read(master: &Mailbox, task: &TaskId) -> Option<OutputRow> {
     Some(OutputRow { stdout, stderr })
 }
 
-async fn tail(master: &Mailbox, task: &TaskId, file: &str) -> Result<Tail, Away> {
+async fn tail(master: &Mailbox, task: &TaskId, file: &str) -> Result<Tail, AgentUnavailable> {
     let most = JOB_OUTPUT_BYTES as u64;
     let (mut size, mut bytes) = piece(master, task, file, 0).await?;
     let is_cut = size > most;
@@ -72,7 +72,7 @@ async fn piece(
     task: &TaskId,
     file: &str,
     offset: u64,
-) -> Result<(u64, Bytes), Away> {
+) -> Result<(u64, Bytes), AgentUnavailable> {
     let request = Request::ReadFile {
         framework: jobs_framework(),
         task: task.clone(),
@@ -86,7 +86,7 @@ async fn piece(
             FileError::NoSuchTask(_) | FileError::NoSuchFile(_) | FileError::Unreadable(_),
         ))
         | Answer::Refused(Refused::NoSuchTask(_)) => Ok((0, Bytes::new())),
-        Answer::File(Err(FileError::NotConnected)) | Answer::Refused(_) => Err(Away),
+        Answer::File(Err(FileError::NotConnected)) | Answer::Refused(_) => Err(AgentUnavailable),
         Answer::Done
         | Answer::State(_)
         | Answer::RunCreated(_)

@@ -14,11 +14,11 @@ pub const USAGE_SPAN: Duration = Duration::from_millis(500);
 /// Bytes in one record of a container's input stream. More: refused. Ours: clients send a few thousand.
 pub const CONTAINER_RECORD_BYTES: usize = 256 * 1024;
 
-/// Events queued for one framework. The queue may exceed `patient` only while the framework keeps reading, such as
-/// after a large reconciliation. More than `most`: its stream is closed.
+/// Events queued for one framework. The queue may exceed `soft` only while the framework keeps reading, such as
+/// after a large reconciliation. More than `hard`: its stream is closed.
 pub const STREAM_NOTICES: Bound = Bound {
-    patient: 4096,
-    most: 262_144,
+    soft: 4096,
+    hard: 262_144,
 };
 
 /// Ledger entries whose events are sent as one chunk of an operator API stream. Ours: its records are long.

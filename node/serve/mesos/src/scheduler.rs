@@ -19,7 +19,7 @@ use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::{Inbound, Mail, Mailbox, Opened, connection};
-use shoal_master_shell::events::frameworks::Deed;
+use shoal_master_shell::events::frameworks::Activity;
 use shoal_mesos::call::{Admitted, Received, Request as Asked, Standing, check_update, preserve};
 use shoal_mesos::codec::Codec;
 use shoal_mesos::event::{Audience, Surroundings, record, refusal};
@@ -139,11 +139,11 @@ fn named_stream(headers: &HeaderMap) -> Option<StreamId> {
 }
 
 /// Counts what is in no event of the ledger, of a framework that is there.
-fn note(api: &Api, framework: &str, deed: Option<Deed>) {
-    if let Some(deed) = deed
+fn note(api: &Api, framework: &str, activity: Option<Activity>) {
+    if let Some(activity) = activity
         && let Ok(id) = FrameworkId::new(framework)
     {
-        api.board.events().note(&id, deed);
+        api.board.events().note(&id, activity);
     }
 }
 
@@ -157,7 +157,7 @@ async fn ask(
     local: Option<Standing>,
 ) -> Reply {
     let framework: Arc<str> = Arc::from(received.framework());
-    let deed = Deed::of_call(received.kind());
+    let activity = Activity::of_call(received.kind());
     // A well-formed stream is taken at its word here, and held against the ledger by the machine. Who proved
     // to be somebody is held against the framework's principal, which only the ledger knows.
     let standing = match named.filter(|_| caller.principal.is_none()) {
@@ -175,7 +175,7 @@ async fn ask(
     let mut call = match received.admit(standing.as_ref(), caller.principal.as_ref()) {
         Ok(Admitted::Call(call)) => call,
         Ok(Admitted::Nothing) => {
-            note(api, &framework, deed);
+            note(api, &framework, activity);
             return reply::empty(StatusCode::ACCEPTED);
         }
         Err(refusal) => return refused(&refusal),
@@ -212,7 +212,7 @@ async fn ask(
         | Answer::Batch(_)
         | Answer::File(_)
         | Answer::Explained(_) => {
-            note(api, &framework, deed);
+            note(api, &framework, activity);
             reply::empty(done)
         }
     }
@@ -437,7 +437,7 @@ async fn pump(
                 let why = ending.why.get().map_or("", String::as_str);
                 // A client that does not read is cut off without a word.
                 if pieces.try_send(refusal(why, audience.codec)).is_ok() {
-                    note(api, framework, Some(Deed::Error));
+                    note(api, framework, Some(Activity::Error));
                 }
                 return;
             }
@@ -456,7 +456,7 @@ async fn pump(
             sent = pieces.send(bytes) => if sent.is_err() { return },
             () = give_up.notified() => return,
         }
-        note(api, framework, Deed::of_notice(&notice));
+        note(api, framework, Activity::of_notice(&notice));
     }
 }
 

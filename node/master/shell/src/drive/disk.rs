@@ -47,14 +47,14 @@ impl Timing {
 }
 
 impl Disk {
-    /// Opens the log in a folder and gives what it held. A new one begins with `founding`, which is
+    /// Opens the log in a folder and gives what it held. A new one begins with `initial_log`, which is
     /// durable when this returns.
     ///
     /// # Errors
     /// The log is damaged, or the kernel refuses.
     pub fn open(
         folder: &Path,
-        founding: Option<Recovered>,
+        initial_log: Option<Recovered>,
         replies: UnboundedSender<Reply>,
     ) -> Result<(Disk, Recovered), Failure> {
         let timing = Arc::new(Timing::default());
@@ -84,8 +84,8 @@ impl Disk {
             // An error means that the machine has ended.
             drop(replies.send(reply));
         };
-        if let Some(founding) = founding {
-            begin(folder, founding)?;
+        if let Some(initial_log) = initial_log {
+            write_initial_log(folder, initial_log)?;
         }
         let opened = LogWriter::open(folder, Arc::new(System), tell);
         let (writer, recovered) = opened.map_err(|error| damaged(folder, &error))?;
@@ -110,7 +110,7 @@ impl Disk {
 }
 
 /// Writes the beginning of a new log, unless it has one from a start that was cut short.
-fn begin(folder: &Path, founding: Recovered) -> Result<(), Failure> {
+fn write_initial_log(folder: &Path, initial_log: Recovered) -> Result<(), Failure> {
     let (tell, told) = std::sync::mpsc::channel();
     let opened = LogWriter::open(folder, Arc::new(System), move |event| {
         // An error means that the beginning is durable and nobody listens any more.
@@ -121,9 +121,9 @@ fn begin(folder: &Path, founding: Recovered) -> Result<(), Failure> {
         return Ok(());
     }
     let batch = Batch {
-        hard_state: Some(founding.hard_state),
-        entries: founding.entries,
-        snapshot: founding.snapshot,
+        hard_state: Some(initial_log.hard_state),
+        entries: initial_log.entries,
+        snapshot: initial_log.snapshot,
     };
     writer.persist(Ticket(0), batch);
     loop {

@@ -30,7 +30,7 @@ pub struct Found {
     /// Which.
     pub cluster: ClusterId,
     /// What a founder's empty log begins with.
-    pub founding: Option<Recovered>,
+    pub initial_log: Option<Recovered>,
 }
 
 /// What a search for a cluster needs of its node.
@@ -56,11 +56,11 @@ pub async fn found(search: Search<'_>) -> Result<Found, Failure> {
     if let Some(cluster) = search.data.identity().cluster {
         return Ok(Found {
             cluster,
-            founding: None,
+            initial_log: None,
         });
     }
     match search.bootstrap_expect {
-        Some(expects) => Founder::new(search, expects)?.run().await,
+        Some(expects) => Bootstrapper::new(search, expects)?.run().await,
         None => {
             tracing::info!("waiting for a cluster to join as a master");
             join(search).await
@@ -99,7 +99,7 @@ async fn join(search: Search<'_>) -> Result<Found, Failure> {
             tracing::info!(%cluster, "joining a cluster as a master");
             return Ok(Found {
                 cluster,
-                founding: None,
+                initial_log: None,
             });
         }
         tokio::select! {
@@ -111,7 +111,7 @@ async fn join(search: Search<'_>) -> Result<Found, Failure> {
 }
 
 /// The driver of a founder's machine.
-struct Founder<'a> {
+struct Bootstrapper<'a> {
     search: Search<'a>,
     machine: Bootstrap,
     promise: PathBuf,
@@ -119,12 +119,12 @@ struct Founder<'a> {
     addresses: BTreeMap<RaftId, HostPort>,
 }
 
-impl<'a> Founder<'a> {
-    fn new(search: Search<'a>, expects: u8) -> Result<Founder<'a>, Failure> {
+impl<'a> Bootstrapper<'a> {
+    fn new(search: Search<'a>, expects: u8) -> Result<Bootstrapper<'a>, Failure> {
         let promise = search.data.folder().join("promise");
         let raft = search.me.raft.expect("a founder has a voter id");
         let machine = Bootstrap::new(raft, expects, read(&promise)?, clock::now());
-        Ok(Founder {
+        Ok(Bootstrapper {
             machine: machine.map_err(|error| failed(&error))?,
             search,
             promise,
@@ -174,7 +174,7 @@ impl<'a> Founder<'a> {
             return;
         }
         let mut candidates = Vec::new();
-        for member in members.iter().filter(|member| is_there(member)) {
+        for member in members.iter().filter(|member| is_live(member)) {
             let (Some(id), Some(expects)) = (tags::raft_id(member), tags::bootstrap_expect(member))
             else {
                 continue;
@@ -200,14 +200,14 @@ impl<'a> Founder<'a> {
                     tracing::info!(%cluster, masters = members.len(), "bootstrapping a cluster");
                     return Ok(Some(Found {
                         cluster,
-                        founding: Some(shoal_quorum::found(&members)),
+                        initial_log: Some(shoal_quorum::found(&members)),
                     }));
                 }
                 BootstrapOutput::Join { cluster } => {
                     tracing::info!(%cluster, "joining a cluster as a master");
                     return Ok(Some(Found {
                         cluster,
-                        founding: None,
+                        initial_log: None,
                     }));
                 }
                 BootstrapOutput::Waiting(waiting) => {
@@ -248,7 +248,7 @@ fn named(members: &[Member], id: RaftId) -> String {
     )
 }
 
-fn is_there(member: &Member) -> bool {
+fn is_live(member: &Member) -> bool {
     match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => true,
         MemberStatus::Leaving | MemberStatus::Left | MemberStatus::Failed => false,

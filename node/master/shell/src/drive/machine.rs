@@ -27,7 +27,7 @@ use super::disk::Disk;
 use super::export::Export;
 use super::level::LevelGuard;
 use super::mailbox::{KvReply, Mail, Opened, Outbound, Reply, Waiting};
-use super::outbox::Letters;
+use super::outbox::Outbox;
 use crate::limits;
 use crate::status_cache::StatusCache;
 
@@ -53,7 +53,7 @@ pub struct Machine {
     board: Arc<StatusCache>,
     sessions: BTreeMap<Conn, Outbound<MasterMessage>>,
     /// What agents are to be told, once all that is to be done is known.
-    letters: Letters,
+    outbox: Outbox,
     /// What the quorum says to other masters. Whoever waits for an answer comes first.
     raft: Vec<(RaftId, PeerMessage)>,
     subscribing: BTreeMap<Conn, oneshot::Sender<Result<Opened, Refused>>>,
@@ -62,9 +62,9 @@ pub struct Machine {
     kv_asks: BTreeMap<Ask, KvReply>,
     next_ask: u64,
     /// What doing an output led to; stepped with the next batch.
-    again: VecDeque<Input>,
+    pending_inputs: VecDeque<Input>,
     /// Events that made room for the newest; freed once those who wait have their answers.
-    forgotten: Vec<Arc<EntryEvents>>,
+    evicted_events: Vec<Arc<EntryEvents>>,
     counts: Counts,
     export: Export,
     export_at: Instant,
@@ -155,15 +155,15 @@ impl Machine {
             addresses: parts.addresses,
             board: parts.board,
             sessions: BTreeMap::new(),
-            letters: Letters::default(),
+            outbox: Outbox::default(),
             raft: Vec::new(),
             subscribing: BTreeMap::new(),
             streams: BTreeMap::new(),
             asks: BTreeMap::new(),
             kv_asks: BTreeMap::new(),
             next_ask: 1,
-            again: VecDeque::new(),
-            forgotten: Vec::new(),
+            pending_inputs: VecDeque::new(),
+            evicted_events: Vec::new(),
             counts: Counts::new(),
             export: Export::new(),
             export_at: Instant::ZERO,
@@ -177,7 +177,7 @@ impl Machine {
         loop {
             // Here the connections between masters have their turn, so that what was said is written.
             tokio::task::yield_now().await;
-            self.forgotten.clear();
+            self.evicted_events.clear();
             if let Some(end) = self.end.take() {
                 return end;
             }
@@ -207,10 +207,10 @@ impl Machine {
 
     /// Sleeps until something waits or the machine's deadline passes.
     async fn wait(&mut self) -> (Option<Reply>, Option<Mail>) {
-        if !self.again.is_empty() {
+        if !self.pending_inputs.is_empty() {
             return (None, None);
         }
-        let deadlines = [self.master.next_deadline(), self.letters.next_deadline()];
+        let deadlines = [self.master.next_deadline(), self.outbox.next_deadline()];
         let deadline = deadlines
             .into_iter()
             .flatten()
@@ -234,7 +234,7 @@ impl Machine {
         if let Some(mail) = first.1 {
             self.mail(now, mail);
         }
-        while let Some(input) = self.again.pop_front() {
+        while let Some(input) = self.pending_inputs.pop_front() {
             self.master.step(now, input);
             count += 1;
         }
@@ -366,20 +366,20 @@ impl Machine {
                 pass(Point::MasterApplied);
             }
             let Some(output) = output else { break };
-            self.carry_out(output);
+            self.execute(output);
         }
         self.board.set_records(self.master.state());
         self.board
             .set_applied(self.master.applied(), self.master.state());
         self.send_raft();
-        let letters = match self.end {
-            Some(_) => self.letters.all(),
-            None => self.letters.due(clock::now()),
+        let messages = match self.end {
+            Some(_) => self.outbox.all(),
+            None => self.outbox.due(clock::now()),
         };
-        self.post(letters);
+        self.send_to_agents(messages);
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn execute(&mut self, output: Output) {
         match output {
             Output::Send { to, message } => match message {
                 PeerMessage::Raft(_) => self.raft.push((to, message)),
@@ -395,10 +395,10 @@ impl Machine {
             }
             Output::Compact(through) => self.disk.compact(through),
             Output::TakeSnapshot { index, image } => self.serialise(index, image),
-            Output::ToAgent { conn, message } => self.letters.push(conn, message),
+            Output::ToAgent { conn, message } => self.outbox.push(conn, message),
             Output::CloseSession(conn) => {
-                let letters = self.letters.all();
-                self.post(letters);
+                let messages = self.outbox.all();
+                self.send_to_agents(messages);
                 self.sessions.remove(&conn);
             }
             Output::StreamOpened {
@@ -410,7 +410,7 @@ impl Machine {
                 self.streams.remove(&conn);
                 self.subscribed(conn, Err(refused));
             }
-            Output::ToStream { conn, notice } => self.tell_stream(conn, notice),
+            Output::ToStream { conn, notice } => self.send_to_stream(conn, notice),
             Output::CloseStream(conn) => drop(self.streams.remove(&conn)),
             Output::Answer { ask, answer } => {
                 if let Some(reply) = self.asks.remove(&ask) {
@@ -429,7 +429,7 @@ impl Machine {
                 self.addresses.book(&masters);
                 self.board.set_masters(masters.into());
             }
-            Output::Events(entry) => self.forgotten = self.board.events().put(entry),
+            Output::Events(entry) => self.evicted_events = self.board.events().put(entry),
             Output::EventsSkipped(through) => self.board.events().skip(through),
             Output::Halt { why } => self.halt(why),
             Output::TooOld { why } => self.end = Some(End::TooOld(why)),
@@ -449,9 +449,9 @@ impl Machine {
 
     /// Tells agents what they are to be told, each all of it at once: its connection wakes once, and
     /// writes once.
-    fn post(&mut self, letters: Vec<(Conn, MasterMessage)>) {
-        for (conn, message) in letters {
-            self.tell_agent(conn, message);
+    fn send_to_agents(&mut self, messages: Vec<(Conn, MasterMessage)>) {
+        for (conn, message) in messages {
+            self.send_to_agent(conn, message);
         }
     }
 
@@ -462,7 +462,7 @@ impl Machine {
 
     fn status(&mut self, leadership: Leadership) {
         if let Some(before) = self.board.leadership() {
-            tell_changes(&before.membership, &leadership.membership);
+            log_membership_changes(&before.membership, &leadership.membership);
         }
         self.counts.term.set(leadership.term.0 as f64);
         self.counts
@@ -478,7 +478,7 @@ impl Machine {
         self.board.set_leadership(Some(leadership));
     }
 
-    fn tell_agent(&mut self, conn: Conn, mut message: MasterMessage) {
+    fn send_to_agent(&mut self, conn: Conn, mut message: MasterMessage) {
         let Some(out) = self.sessions.get_mut(&conn) else {
             return;
         };
@@ -489,7 +489,7 @@ impl Machine {
         }
         if !out.send(message) {
             self.sessions.remove(&conn);
-            self.again.push_back(Input::SessionClosed(conn));
+            self.pending_inputs.push_back(Input::SessionClosed(conn));
         }
     }
 
@@ -500,7 +500,7 @@ impl Machine {
         }
     }
 
-    fn tell_stream(&mut self, conn: Conn, mut notice: Notice) {
+    fn send_to_stream(&mut self, conn: Conn, mut notice: Notice) {
         let Some(out) = self.streams.get_mut(&conn) else {
             return;
         };
@@ -512,7 +512,7 @@ impl Machine {
         if !out.send(notice) {
             self.counts.slow_streams.increment(1);
             self.streams.remove(&conn);
-            self.again.push_back(Input::StreamClosed(conn));
+            self.pending_inputs.push_back(Input::StreamClosed(conn));
         }
     }
 
@@ -535,7 +535,7 @@ impl Machine {
 }
 
 /// Logs who came into the quorum, got a vote, or left it.
-fn tell_changes(before: &Membership, after: &Membership) {
+fn log_membership_changes(before: &Membership, after: &Membership) {
     for raft in after.members() {
         let (voted, votes) = (before.votes(raft), after.votes(raft));
         match before.contains(raft) {

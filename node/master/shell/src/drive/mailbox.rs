@@ -149,7 +149,7 @@ pub struct Inbound<T> {
 
 /// Both ends of a connection.
 pub fn connection<T>(bound: Bound) -> (Outbound<T>, Inbound<T>) {
-    let (queue, queued) = mpsc::channel(bound.most);
+    let (queue, queued) = mpsc::channel(bound.hard);
     let give_up = Arc::new(Notify::new());
     let out = Outbound {
         queue,
@@ -187,8 +187,8 @@ impl<T> Outbound<T> {
 
     /// Whether much waits, and nothing was taken for long.
     fn is_stuck(&mut self) -> bool {
-        let waiting = self.bound.most - self.queue.capacity();
-        if waiting < self.bound.patient {
+        let waiting = self.bound.hard - self.queue.capacity();
+        if waiting < self.bound.soft {
             self.taken = (self.sent - waiting, Instant::now());
             return false;
         }
@@ -226,7 +226,7 @@ pub struct Waiting {
     /// The common queue.
     pub mail: mpsc::Receiver<Mail>,
     /// Of the disk. Not bounded by itself: each reply answers one order, and orders are bounded by
-    /// [`limits::DISK_ORDERS`].
+    /// [`limits::DISK_REQUESTS`].
     pub replies: mpsc::UnboundedReceiver<Reply>,
 }
 
@@ -345,13 +345,10 @@ mod tests {
 
     use super::*;
 
-    const BOUND: Bound = Bound {
-        patient: 2,
-        most: 4,
-    };
+    const BOUND: Bound = Bound { soft: 2, hard: 4 };
 
     #[tokio::test(start_paused = true)]
-    async fn a_burst_waits_and_has_an_end() {
+    async fn a_burst_is_queued_up_to_the_hard_limit() {
         let (mut out, mut inbound) = connection(BOUND);
         let give_up = inbound.give_up();
         assert!((1..=4).all(|item| out.send(item)));
@@ -365,7 +362,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_who_takes_nothing_for_long_is_given_up() {
+    async fn only_a_stalled_reader_is_disconnected() {
         let (mut out, mut inbound) = connection(BOUND);
         assert!((1..=3).all(|item| out.send(item)));
         let nearly = limits::UNREAD - Duration::from_secs(1);
@@ -389,7 +386,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_never_answered_may_have_been_done() {
+    async fn a_dropped_reply_is_reported_as_unanswered() {
         let (mailbox, _replies, mut waiting) = mailbox();
         let asked = tokio::spawn(async move { mailbox.ask(Request::Read).await });
         let Some(Mail::Request { reply, .. }) = waiting.mail.recv().await else {

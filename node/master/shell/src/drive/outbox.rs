@@ -7,11 +7,11 @@ use shoal_api::Instant;
 use shoal_api::session::MasterMessage;
 use shoal_master::Conn;
 
-use crate::limits::{LETTERS_PAUSE, LETTERS_WAITING, MANY_AGENTS};
+use crate::limits::{MANY_AGENTS, OUTBOX_MESSAGES, OUTBOX_PAUSE};
 
 /// Letters in the order in which they were written.
 #[derive(Debug, Default)]
-pub struct Letters {
+pub struct Outbox {
     waiting: Vec<(Conn, MasterMessage)>,
     /// The end of the pause after many agents were told something.
     pause: Instant,
@@ -19,7 +19,7 @@ pub struct Letters {
     is_held: bool,
 }
 
-impl Letters {
+impl Outbox {
     pub fn push(&mut self, conn: Conn, message: MasterMessage) {
         self.waiting.push((conn, message));
     }
@@ -31,7 +31,7 @@ impl Letters {
 
     /// What is to go at this moment; those of each agent together, and in order.
     pub fn due(&mut self, now: Instant) -> Vec<(Conn, MasterMessage)> {
-        let pauses = now < self.pause && self.waiting.len() < LETTERS_WAITING;
+        let pauses = now < self.pause && self.waiting.len() < OUTBOX_MESSAGES;
         if !self.is_held {
             self.waiting.sort_by_key(|(conn, _)| *conn);
             let agents = self.waiting.chunk_by(|one, next| one.0 == next.0);
@@ -39,7 +39,7 @@ impl Letters {
         }
         match self.is_held {
             true if pauses => return Vec::new(),
-            true => self.pause = now + LETTERS_PAUSE,
+            true => self.pause = now + OUTBOX_PAUSE,
             false => {}
         }
         self.all()
@@ -57,30 +57,30 @@ impl Letters {
 mod tests {
     use super::*;
 
-    fn write(letters: &mut Letters, agents: usize) {
+    fn write(outbox: &mut Outbox, agents: usize) {
         for conn in (0..agents as u64).rev() {
-            letters.push(Conn(conn), MasterMessage::Ping);
+            outbox.push(Conn(conn), MasterMessage::Ping);
         }
     }
 
     #[test]
-    fn only_what_is_for_many_again_and_again_waits() {
-        let (mut letters, now) = (Letters::default(), Instant::ZERO);
+    fn only_repeated_batches_for_many_agents_are_delayed() {
+        let (mut outbox, now) = (Outbox::default(), Instant::ZERO);
         for agents in [MANY_AGENTS - 1, MANY_AGENTS, MANY_AGENTS - 1] {
-            write(&mut letters, agents);
-            assert_eq!(letters.due(now).len(), agents);
+            write(&mut outbox, agents);
+            assert_eq!(outbox.due(now).len(), agents);
         }
         // Nothing overtakes what waits.
         for agents in [MANY_AGENTS, 1] {
-            write(&mut letters, agents);
-            assert!(letters.due(now).is_empty());
+            write(&mut outbox, agents);
+            assert!(outbox.due(now).is_empty());
         }
-        let then = letters.next_deadline().expect("something waits");
-        assert_eq!(then, now + LETTERS_PAUSE);
-        let all = letters.due(then);
+        let then = outbox.next_deadline().expect("something waits");
+        assert_eq!(then, now + OUTBOX_PAUSE);
+        let all = outbox.due(then);
         assert!(all.len() == MANY_AGENTS + 1 && all.is_sorted_by_key(|(conn, _)| *conn));
-        assert_eq!(letters.next_deadline(), None);
-        write(&mut letters, LETTERS_WAITING);
-        assert_eq!(letters.due(then).len(), LETTERS_WAITING);
+        assert_eq!(outbox.next_deadline(), None);
+        write(&mut outbox, OUTBOX_MESSAGES);
+        assert_eq!(outbox.due(then).len(), OUTBOX_MESSAGES);
     }
 }

@@ -75,7 +75,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
     let MasterParts { settings, me, .. } = parts;
     let (mailbox, replies, waiting) = mailbox();
     let log = parts.data.master();
-    let (disk, recovered) = Disk::open(&log, parts.found.founding, replies.clone())?;
+    let (disk, recovered) = Disk::open(&log, parts.found.initial_log, replies.clone())?;
     if parts.data.identity().cluster.is_some() && recovered.snapshot.is_none() {
         let (directory, hint) = (log.display(), remedy(&log));
         tracing::warn!(%directory, hint, "this master has no snapshot, and waits for one from the leader");

@@ -25,7 +25,7 @@ use crate::limits;
 
 /// Why an agent cannot be asked.
 #[derive(Debug, thiserror::Error)]
-pub enum Unreached {
+pub enum TunnelError {
     /// It did not call.
     #[error("agent {0} cannot be reached: it opened no connection")]
     Silent(AgentId),
@@ -89,15 +89,15 @@ impl Tunnels {
     /// Asks an agent. One that changes its master meanwhile is told again.
     ///
     /// # Errors
-    /// [`Unreached`].
+    /// [`TunnelError`].
     pub async fn ask<B: RequestBody>(
         &self,
         master: &Mailbox,
         agent: AgentId,
         request: Request<B>,
-    ) -> Result<Response<Incoming>, Unreached> {
+    ) -> Result<Response<Incoming>, TunnelError> {
         let mut asker = self.open(master, agent).await?;
-        let broken = |error| Unreached::Broken(agent, error);
+        let broken = |error| TunnelError::Broken(agent, error);
         asker.send_request(request).await.map_err(broken)
     }
 
@@ -105,18 +105,18 @@ impl Tunnels {
         &self,
         master: &Mailbox,
         agent: AgentId,
-    ) -> Result<SendRequest<B>, Unreached> {
+    ) -> Result<SendRequest<B>, TunnelError> {
         let number = entropy::bits();
         let (send, mut stream) = oneshot::channel();
         {
             let mut waiting = self.lock();
             if waiting.len() >= limits::TUNNELS {
-                return Err(Unreached::Busy);
+                return Err(TunnelError::Busy);
             }
             waiting.insert(number, send);
         }
         // Whoever is cancelled waits no more, too.
-        let _place = Place(self, number);
+        let _guard = WaitGuard(self, number);
         let tunnel = Tunnel {
             to: self.here.clone(),
             number,
@@ -127,19 +127,19 @@ impl Tunnels {
             let told = shoal_master::Request::OpenTunnel { agent, tunnel };
             // What counts is that the agent comes.
             let _told = master.ask(told).await;
-            if let Ok(Ok((stream, node))) = timeout(limits::TUNNEL_AGAIN, &mut stream).await {
+            if let Ok(Ok((stream, node))) = timeout(limits::TUNNEL_RESEND, &mut stream).await {
                 if let Some(node) = node
                     && !runs_on(master, agent, node).await
                 {
                     tracing::warn!(%agent, %node, "another node answered for an agent");
                     break;
                 }
-                return converse(stream)
+                return start_http_client(stream)
                     .await
-                    .map_err(|error| Unreached::Broken(agent, error));
+                    .map_err(|error| TunnelError::Broken(agent, error));
             }
         }
-        Err(Unreached::Silent(agent))
+        Err(TunnelError::Silent(agent))
     }
 }
 
@@ -150,7 +150,7 @@ async fn runs_on(master: &Mailbox, agent: AgentId, node: NodeId) -> bool {
 }
 
 /// Speaks HTTP on a stream until either side has had enough.
-async fn converse<B: RequestBody>(stream: Stream) -> Result<SendRequest<B>, hyper::Error> {
+async fn start_http_client<B: RequestBody>(stream: Stream) -> Result<SendRequest<B>, hyper::Error> {
     let (asker, connection) = handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move {
         if let Err(error) = connection.with_upgrades().await {
@@ -161,9 +161,9 @@ async fn converse<B: RequestBody>(stream: Stream) -> Result<SendRequest<B>, hype
 }
 
 /// A place among those who wait.
-struct Place<'a>(&'a Tunnels, u128);
+struct WaitGuard<'a>(&'a Tunnels, u128);
 
-impl Drop for Place<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().remove(&self.1);
     }

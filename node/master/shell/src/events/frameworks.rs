@@ -15,7 +15,7 @@ use shoal_offers::{Operated, RemovalCause};
 
 /// What is counted; each has a name in `NAMES`, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum Activity {
     /// SUBSCRIBE; the other calls follow.
     Subscribe,
     Accept,
@@ -44,7 +44,7 @@ pub enum Deed {
     Heartbeat,
     InverseOffers,
     RescindInverseOffer,
-    MessageTold,
+    MessageEvent,
     Error,
     /// One offer of OFFERS; what became of it follows.
     OffersSent,
@@ -94,18 +94,18 @@ const NAMES: [&str; 34] = [
     "operations/launch_group",
 ];
 
-impl Deed {
+impl Activity {
     /// A call that leaves no event.
-    pub fn of_call(kind: Type) -> Option<Deed> {
+    pub fn of_call(kind: Type) -> Option<Activity> {
         match kind {
-            Type::AcceptInverseOffers => Some(Deed::AcceptInverseOffers),
-            Type::DeclineInverseOffers => Some(Deed::DeclineInverseOffers),
-            Type::AcknowledgeOperationStatus => Some(Deed::AcknowledgeOperationStatus),
-            Type::Message => Some(Deed::Message),
-            Type::Reconcile => Some(Deed::Reconcile),
-            Type::ReconcileOperations => Some(Deed::ReconcileOperations),
-            Type::Request => Some(Deed::Request),
-            Type::Shutdown => Some(Deed::Shutdown),
+            Type::AcceptInverseOffers => Some(Activity::AcceptInverseOffers),
+            Type::DeclineInverseOffers => Some(Activity::DeclineInverseOffers),
+            Type::AcknowledgeOperationStatus => Some(Activity::AcknowledgeOperationStatus),
+            Type::Message => Some(Activity::Message),
+            Type::Reconcile => Some(Activity::Reconcile),
+            Type::ReconcileOperations => Some(Activity::ReconcileOperations),
+            Type::Request => Some(Activity::Request),
+            Type::Shutdown => Some(Activity::Shutdown),
             Type::Unknown
             | Type::Subscribe
             | Type::Teardown
@@ -120,23 +120,23 @@ impl Deed {
     }
 
     /// What a framework is told, and no event says so.
-    pub fn of_notice(notice: &Notice) -> Option<Deed> {
+    pub fn of_notice(notice: &Notice) -> Option<Activity> {
         match notice {
-            Notice::Heartbeat => Some(Deed::Heartbeat),
-            Notice::InverseOffers(_) => Some(Deed::InverseOffers),
-            Notice::RescindInverse(_) => Some(Deed::RescindInverseOffer),
-            Notice::Words { .. } => Some(Deed::MessageTold),
-            Notice::Error(_) => Some(Deed::Error),
-            Notice::ExecutorEnded { .. } => Some(Deed::Failure),
+            Notice::Heartbeat => Some(Activity::Heartbeat),
+            Notice::InverseOffers(_) => Some(Activity::InverseOffers),
+            Notice::RescindInverse(_) => Some(Activity::RescindInverseOffer),
+            Notice::Words { .. } => Some(Activity::MessageEvent),
+            Notice::Error(_) => Some(Activity::Error),
+            Notice::ExecutorEnded { .. } => Some(Activity::Failure),
             // What is to be acknowledged has its event.
             Notice::Update(status) => {
                 let answers = status.reason == Some(Reason::Reconciliation);
-                (answers && status.update.is_none()).then_some(Deed::Update)
+                (answers && status.update.is_none()).then_some(Activity::Update)
             }
             // Without an update it is an answer, or the refusal of an operation.
             Notice::Operation(status) => {
                 let answers = status.update.is_none() && status.state != OperationState::Error;
-                answers.then_some(Deed::UpdateOperationStatus)
+                answers.then_some(Activity::UpdateOperationStatus)
             }
             Notice::Subscribed { .. }
             | Notice::Offers(_)
@@ -152,17 +152,17 @@ impl Deed {
 pub struct Frameworks {
     /// How many agents were lost, which all that have a stream are told.
     lost: u64,
-    by_id: BTreeMap<FrameworkId, Conduct>,
+    by_id: BTreeMap<FrameworkId, FrameworkCounts>,
     /// The final counts of as many removed frameworks as the ledger remembers, oldest first.
-    completed: VecDeque<(FrameworkId, Conduct)>,
+    completed: VecDeque<(FrameworkId, FrameworkCounts)>,
     /// What this master noted itself, of all that ever were there.
-    noted: Conduct,
+    noted: FrameworkCounts,
 }
 
 /// Of one framework.
 #[derive(Clone, Copy, Debug)]
-struct Conduct {
-    deeds: [u64; NAMES.len()],
+struct FrameworkCounts {
+    activities: [u64; NAMES.len()],
     /// In the order of [`OperationKind::ALL`].
     operations: [u64; OperationKind::ALL.len()],
     /// The agents that were lost while it had a stream, as far as that has ended.
@@ -171,10 +171,10 @@ struct Conduct {
     since: Option<u64>,
 }
 
-impl Default for Conduct {
-    fn default() -> Conduct {
-        Conduct {
-            deeds: [0; NAMES.len()],
+impl Default for FrameworkCounts {
+    fn default() -> FrameworkCounts {
+        FrameworkCounts {
+            activities: [0; NAMES.len()],
             operations: [0; OperationKind::ALL.len()],
             failures: 0,
             since: None,
@@ -188,22 +188,22 @@ impl Frameworks {
         let same = |one: &Event, next: &Event| one.what.framework() == next.what.framework();
         for run in events.chunk_by(same) {
             let Some(id) = run[0].what.framework() else {
-                let lost = run.iter().filter(|event| is_loss(&event.what));
+                let lost = run.iter().filter(|event| is_agent_loss(&event.what));
                 self.lost += lost.count() as u64;
                 continue;
             };
             if !self.by_id.contains_key(id) {
                 // What ended tasks of a removed framework do is nobody's.
-                if !run.iter().any(|event| shows_life(&event.what)) {
+                if !run.iter().any(|event| implies_registered(&event.what)) {
                     continue;
                 }
-                self.by_id.insert(id.clone(), Conduct::default());
+                self.by_id.insert(id.clone(), FrameworkCounts::default());
             }
             let own = self.by_id.get_mut(id).expect("it was just put there");
             let offered = run
                 .iter()
                 .any(|e| matches!(e.what, EventKind::OfferMade(_)));
-            own.count(Deed::Offers, u64::from(offered));
+            own.count(Activity::Offers, u64::from(offered));
             for event in run {
                 own.take(&event.what, self.lost);
             }
@@ -221,16 +221,16 @@ impl Frameworks {
     }
 
     /// Counts what leaves no event, of a framework that is there.
-    pub fn note(&mut self, id: &FrameworkId, deed: Deed) {
-        self.noted.count(deed, 1);
+    pub fn note(&mut self, id: &FrameworkId, activity: Activity) {
+        self.noted.count(activity, 1);
         if let Some(own) = self.by_id.get_mut(id) {
-            own.count(deed, 1);
+            own.count(activity, 1);
         }
     }
 
     /// How often this master noted something, whoever it was about.
-    pub fn noted(&self, deed: Deed) -> u64 {
-        self.noted.deeds[deed as usize]
+    pub fn noted(&self, activity: Activity) -> u64 {
+        self.noted.activities[activity as usize]
     }
 
     /// Begins anew, as entries were not seen, among them ends of frameworks.
@@ -244,8 +244,8 @@ impl Frameworks {
         let own = self.by_id.get(id).or_else(|| Some(&completed()?.1));
         let mut own = own.copied().unwrap_or_default();
         let failures = own.failures + own.since.map_or(0, |since| self.lost - since);
-        own.count(Deed::Failure, failures);
-        let all = NAMES.into_iter().zip(own.deeds);
+        own.count(Activity::Failure, failures);
+        let all = NAMES.into_iter().zip(own.activities);
         let mut found: Vec<(String, u64)> = all.map(|(name, n)| (name.to_owned(), n)).collect();
         for (kind, count) in OperationKind::ALL.into_iter().zip(own.operations) {
             let name = format!("operations/{}", kind.as_str().to_lowercase());
@@ -264,7 +264,7 @@ impl Frameworks {
 }
 
 /// Whether every framework is told that an agent is lost.
-fn is_loss(what: &EventKind) -> bool {
+fn is_agent_loss(what: &EventKind) -> bool {
     matches!(
         what,
         EventKind::AgentUnreachable { .. }
@@ -274,7 +274,7 @@ fn is_loss(what: &EventKind) -> bool {
 }
 
 /// Whether it happens to frameworks that are there only.
-fn shows_life(what: &EventKind) -> bool {
+fn implies_registered(what: &EventKind) -> bool {
     matches!(
         what,
         EventKind::FrameworkSubscribed { .. }
@@ -287,17 +287,17 @@ fn shows_life(what: &EventKind) -> bool {
     )
 }
 
-impl Conduct {
-    fn count(&mut self, deed: Deed, by: u64) {
-        self.deeds[deed as usize] += by;
+impl FrameworkCounts {
+    fn count(&mut self, activity: Activity, by: u64) {
+        self.activities[activity as usize] += by;
     }
 
     fn take(&mut self, what: &EventKind, lost: u64) {
         match what {
             EventKind::FrameworkSubscribed { .. } => {
                 self.since.get_or_insert(lost);
-                self.count(Deed::Subscribe, 1);
-                self.count(Deed::Subscribed, 1);
+                self.count(Activity::Subscribe, 1);
+                self.count(Activity::Subscribed, 1);
             }
             EventKind::FrameworkDisconnected { .. } => {
                 self.failures += self.since.take().map_or(0, |since| lost - since);
@@ -305,9 +305,9 @@ impl Conduct {
             EventKind::FrameworkRemoved { cause, .. } => {
                 self.failures += self.since.take().map_or(0, |since| lost - since);
                 let is_own_call = matches!(cause, RemovalCause::Teardown { .. });
-                self.count(Deed::Teardown, u64::from(is_own_call));
+                self.count(Activity::Teardown, u64::from(is_own_call));
             }
-            EventKind::OfferMade(_) => self.count(Deed::OffersSent, 1),
+            EventKind::OfferMade(_) => self.count(Activity::OffersSent, 1),
             EventKind::OffersAccepted {
                 offers,
                 launched,
@@ -315,28 +315,28 @@ impl Conduct {
                 grouped,
                 ..
             } => {
-                self.count(Deed::Accept, 1);
-                self.count(Deed::OffersAccepted, offers.len() as u64);
-                self.count(Deed::Launch, u64::from(launched - grouped));
-                self.count(Deed::LaunchGroup, u64::from(*groups));
+                self.count(Activity::Accept, 1);
+                self.count(Activity::OffersAccepted, offers.len() as u64);
+                self.count(Activity::Launch, u64::from(launched - grouped));
+                self.count(Activity::LaunchGroup, u64::from(*groups));
             }
             EventKind::OffersDeclined { offers, .. } => {
-                self.count(Deed::Decline, 1);
-                self.count(Deed::OffersDeclined, offers.len() as u64);
+                self.count(Activity::Decline, 1);
+                self.count(Activity::OffersDeclined, offers.len() as u64);
             }
             EventKind::OfferRescinded { .. } => {
-                self.count(Deed::Rescind, 1);
-                self.count(Deed::OffersRescinded, 1);
+                self.count(Activity::Rescind, 1);
+                self.count(Activity::OffersRescinded, 1);
             }
-            EventKind::FrameworkRevived { .. } => self.count(Deed::Revive, 1),
-            EventKind::FrameworkSuppressed { .. } => self.count(Deed::Suppress, 1),
-            EventKind::FrameworkUpdated { .. } => self.count(Deed::UpdateFramework, 1),
+            EventKind::FrameworkRevived { .. } => self.count(Activity::Revive, 1),
+            EventKind::FrameworkSuppressed { .. } => self.count(Activity::Suppress, 1),
+            EventKind::FrameworkUpdated { .. } => self.count(Activity::UpdateFramework, 1),
             EventKind::TaskKillOrdered { by, .. } => {
-                self.count(Deed::Kill, u64::from(*by == KilledBy::Framework));
+                self.count(Activity::Kill, u64::from(*by == KilledBy::Framework));
             }
-            EventKind::TaskAcknowledged { .. } => self.count(Deed::Acknowledge, 1),
+            EventKind::TaskAcknowledged { .. } => self.count(Activity::Acknowledge, 1),
             EventKind::TaskStatus { .. } | EventKind::TaskRefused { .. } => {
-                self.count(Deed::Update, 1)
+                self.count(Activity::Update, 1)
             }
             EventKind::Operation(operated) => self.count_operation(operated),
             EventKind::LeaderElected { .. }
@@ -361,7 +361,7 @@ impl Conduct {
 
     fn count_operation(&mut self, operated: &Operated) {
         let has_id = operated.id.is_some();
-        self.count(Deed::UpdateOperationStatus, u64::from(has_id));
+        self.count(Activity::UpdateOperationStatus, u64::from(has_id));
         if operated.refused.is_none() {
             self.operations[operated.kind as usize] += 1;
         }
@@ -409,19 +409,22 @@ mod tests {
     }
 
     #[test]
-    fn each_name_is_of_its_deed() {
-        assert_eq!(NAMES[Deed::Subscribe as usize], "calls/subscribe");
-        assert_eq!(NAMES[Deed::Subscribed as usize], "events/subscribed");
-        assert_eq!(NAMES[Deed::Error as usize], "events/error");
-        assert_eq!(NAMES[Deed::OffersSent as usize], "offers/sent");
-        assert_eq!(NAMES[Deed::LaunchGroup as usize], "operations/launch_group");
+    fn names_match_their_activities() {
+        assert_eq!(NAMES[Activity::Subscribe as usize], "calls/subscribe");
+        assert_eq!(NAMES[Activity::Subscribed as usize], "events/subscribed");
+        assert_eq!(NAMES[Activity::Error as usize], "events/error");
+        assert_eq!(NAMES[Activity::OffersSent as usize], "offers/sent");
+        assert_eq!(
+            NAMES[Activity::LaunchGroup as usize],
+            "operations/launch_group"
+        );
         for (place, kind) in OperationKind::ALL.into_iter().enumerate() {
             assert_eq!(kind as usize, place);
         }
     }
 
     #[test]
-    fn what_leaves_no_event_is_noted_and_a_group_is_one_operation() {
+    fn calls_without_events_are_counted_and_a_group_is_one_operation() {
         let mut frameworks = Frameworks::default();
         let accepted = EventKind::OffersAccepted {
             framework: framework(),
@@ -433,13 +436,13 @@ mod tests {
         };
         take(&mut frameworks, [subscribed(), accepted]);
         let noted = [
-            Deed::of_call(Type::Reconcile),
-            Deed::of_call(Type::Accept),
-            Deed::of_notice(&Notice::Heartbeat),
-            Deed::of_notice(&Notice::Failure { agent: agent() }),
+            Activity::of_call(Type::Reconcile),
+            Activity::of_call(Type::Accept),
+            Activity::of_notice(&Notice::Heartbeat),
+            Activity::of_notice(&Notice::Failure { agent: agent() }),
         ];
-        for deed in noted.into_iter().flatten() {
-            frameworks.note(&framework(), deed);
+        for activity in noted.into_iter().flatten() {
+            frameworks.note(&framework(), activity);
         }
         expect(
             &frameworks,
@@ -453,8 +456,8 @@ mod tests {
                 ("operations/launch_group", 2),
             ],
         );
-        frameworks.note(&FrameworkId::new("gone").unwrap(), Deed::Reconcile);
-        assert_eq!(frameworks.noted(Deed::Reconcile), 2);
+        frameworks.note(&FrameworkId::new("gone").unwrap(), Activity::Reconcile);
+        assert_eq!(frameworks.noted(Activity::Reconcile), 2);
         assert_eq!(frameworks.by_id.len(), 1);
     }
 

@@ -10,7 +10,7 @@ use shoal_builtin::services::{Action, DeploymentEvent, InstanceEvent};
 use shoal_master::{EntryEvents, Event, EventKind, Position};
 use tokio::sync::watch;
 
-use super::frameworks::Deed;
+use super::frameworks::Activity;
 use super::tally::Tally;
 use crate::limits;
 
@@ -115,8 +115,8 @@ impl Ring {
     }
 
     /// Counts something of a framework that is in no event.
-    pub fn note(&self, framework: &FrameworkId, deed: Deed) {
-        self.lock().tally.note(framework, deed);
+    pub fn note(&self, framework: &FrameworkId, activity: Activity) {
+        self.lock().tally.note(framework, activity);
     }
 
     /// How often things happened since this process started.
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_make_room_and_are_said_to_be_gone() {
+    fn evicted_entries_are_reported_as_gone() {
         let ring = Ring::default();
         let half = limits::EVENTS_KEPT as u64 / 2;
         ring.put(entry(3, half));
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn listeners_are_told() {
+    async fn subscribers_are_notified() {
         let ring = Ring::default();
         let mut news = ring.listen();
         ring.put(entry(1, 1));

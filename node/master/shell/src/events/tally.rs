@@ -11,7 +11,7 @@ use shoal_api::{FrameworkId, Source};
 use shoal_master::{Event, EventKind, KilledBy};
 use shoal_offers::RemovalCause;
 
-use super::frameworks::{Deed, Frameworks};
+use super::frameworks::{Activity, Frameworks};
 
 /// An end of tasks: in which state, who said so, why.
 type End = (&'static str, &'static str, &'static str);
@@ -69,8 +69,8 @@ impl Tally {
     }
 
     /// Counts something of a framework that is in no event.
-    pub fn note(&mut self, id: &FrameworkId, deed: Deed) {
-        self.frameworks.note(id, deed);
+    pub fn note(&mut self, id: &FrameworkId, activity: Activity) {
+        self.frameworks.note(id, activity);
     }
 
     /// Begins anew with what is counted by framework, as entries were not seen.
@@ -193,29 +193,35 @@ impl Tally {
     /// Each count by Mesos' name, without `master/`.
     pub fn named(&self) -> Vec<(String, u64)> {
         let (agents, calls) = (&self.agents, &self.calls);
-        let noted = |deed| self.frameworks.noted(deed);
+        let noted = |activity| self.frameworks.noted(activity);
         let counts = [
-            ("messages_reconcile_tasks", noted(Deed::Reconcile)),
+            ("messages_reconcile_tasks", noted(Activity::Reconcile)),
             (
                 "messages_reconcile_operations",
-                noted(Deed::ReconcileOperations),
+                noted(Activity::ReconcileOperations),
             ),
-            ("messages_resource_request", noted(Deed::Request)),
-            ("messages_framework_to_executor", noted(Deed::Message)),
-            ("valid_framework_to_executor_messages", noted(Deed::Message)),
-            ("messages_executor_to_framework", noted(Deed::MessageTold)),
+            ("messages_resource_request", noted(Activity::Request)),
+            ("messages_framework_to_executor", noted(Activity::Message)),
+            (
+                "valid_framework_to_executor_messages",
+                noted(Activity::Message),
+            ),
+            (
+                "messages_executor_to_framework",
+                noted(Activity::MessageEvent),
+            ),
             (
                 "valid_executor_to_framework_messages",
-                noted(Deed::MessageTold),
+                noted(Activity::MessageEvent),
             ),
-            ("messages_exited_executor", noted(Deed::Failure)),
+            ("messages_exited_executor", noted(Activity::Failure)),
             (
                 "messages_operation_status_update_acknowledgement",
-                noted(Deed::AcknowledgeOperationStatus),
+                noted(Activity::AcknowledgeOperationStatus),
             ),
             (
                 "valid_operation_status_update_acknowledgements",
-                noted(Deed::AcknowledgeOperationStatus),
+                noted(Activity::AcknowledgeOperationStatus),
             ),
             ("slave_registrations", agents.registered),
             ("slave_reregistrations", agents.reregistered),

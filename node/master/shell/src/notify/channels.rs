@@ -12,8 +12,8 @@ use shoal_marathon::ServiceEvent;
 use shoal_pki::ClusterKey;
 
 use super::chat::Chat;
-use super::form::Words;
-use super::template::{Shape, Template};
+use super::form::Templates;
+use super::template::{JsonTemplate, Template};
 use crate::limits::{HEARTBEAT_EVERY_MOST, NOTIFY_CHANNELS, NOTIFY_DEFINITION_BYTES};
 
 /// The keys that name a destination.
@@ -41,9 +41,9 @@ pub struct Channel {
     /// Its name, and what it receives.
     pub record: ChannelRecord,
     /// How it is reached.
-    pub way: Way,
+    pub destination: Destination,
     /// How it is put.
-    pub words: Words,
+    pub templates: Templates,
 }
 
 impl std::fmt::Debug for Channel {
@@ -54,7 +54,7 @@ impl std::fmt::Debug for Channel {
 
 /// How a channel is reached.
 #[derive(Clone, Debug)]
-pub enum Way {
+pub enum Destination {
     /// By HTTP.
     Post {
         /// Where.
@@ -231,7 +231,7 @@ fn stored(json: &[u8]) -> Result<Channel, String> {
 }
 
 /// Its templates, as far as its way has something to put in words.
-fn words(entry: &Entry) -> Result<Words, String> {
+fn templates(entry: &Entry) -> Result<Templates, String> {
     let is_for_people = entry.slack.is_some() || entry.mattermost.is_some() || entry.mail.is_some();
     let out_of_place = [
         (
@@ -257,8 +257,8 @@ fn words(entry: &Entry) -> Result<Words, String> {
         let read = text.as_deref().map(Template::parse).transpose();
         read.map_err(|why| format!("{key}: {why}"))
     };
-    let body = entry.body.as_ref().map(Shape::parse).transpose();
-    Ok(Words {
+    let body = entry.body.as_ref().map(JsonTemplate::parse).transpose();
+    Ok(Templates {
         subject: read("subject", &entry.subject)?,
         text: read("text", &entry.text)?,
         body: body.map_err(|why| format!("body: {why}"))?,
@@ -266,31 +266,35 @@ fn words(entry: &Entry) -> Result<Words, String> {
 }
 
 fn channel(entry: Entry) -> Result<Channel, String> {
-    let (words, mut record) = (words(&entry)?, record(&entry)?);
-    let post = |url: String, form: PostForm| address(&url).map(|url| Way::Post { url, form });
-    let mail = |mail| super::mail::check(&mail).map(|()| Way::Mail(mail));
+    let (templates, mut record) = (templates(&entry)?, record(&entry)?);
+    let post =
+        |url: String, form: PostForm| address(&url).map(|url| Destination::Post { url, form });
+    let mail = |mail| super::mail::check(&mail).map(|()| Destination::Mail(mail));
     let (slack, mattermost) = (
         PostForm::Chat(Chat::Slack),
         PostForm::Chat(Chat::Mattermost),
     );
     let webhook = PostForm::Webhook(entry.secret);
-    let ways: [_; KINDS.len()] = [
+    let destinations: [_; KINDS.len()] = [
         entry.webhook.map(|url| post(url, webhook)),
         entry.slack.map(|url| post(url, slack)),
         entry.mattermost.map(|url| post(url, mattermost)),
         entry.mail.map(mail),
-        entry.command.map(|line| Ok(Way::Command(line))),
-        entry.heartbeat.map(|url| address(&url).map(Way::Heartbeat)),
+        entry.command.map(|line| Ok(Destination::Command(line))),
+        entry
+            .heartbeat
+            .map(|url| address(&url).map(Destination::Heartbeat)),
     ];
-    let mut ways = std::iter::zip(KINDS, ways).filter_map(|(kind, way)| Some((kind, way?)));
-    let (Some((kind, way)), None) = (ways.next(), ways.next()) else {
+    let mut destinations = std::iter::zip(KINDS, destinations)
+        .filter_map(|(kind, destination)| Some((kind, destination?)));
+    let (Some((kind, destination)), None) = (destinations.next(), destinations.next()) else {
         return Err(format!("set exactly one of {}", KINDS.join(", ")));
     };
     kind.clone_into(&mut record.kind);
     Ok(Channel {
         record,
-        way: way?,
-        words,
+        destination: destination?,
+        templates,
     })
 }
 
@@ -378,7 +382,9 @@ mod tests {
         assert_eq!((record.every_seconds, record.all_events), (Some(60), false));
         let opened = file.open(&record, Some(&key)).unwrap();
         assert!(!format!("{opened:?}").contains("hunter2"));
-        assert!(matches!(opened.way, Way::Heartbeat(url) if url.path() == "/hunter2"));
+        assert!(
+            matches!(opened.destination, Destination::Heartbeat(url) if url.path() == "/hunter2")
+        );
         assert!(file.open(&record, Some(&ClusterKey::generate())).is_err());
         record.name = "other".to_owned();
         assert!(file.open(&record, Some(&key)).is_err());
@@ -398,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn channels_have_one_way_each() {
+    fn a_channel_has_exactly_one_destination() {
         let good = r#"{"channels": [
             {"name": "a", "webhook": "https://example.org/x", "secret": "s", "events": ["failure", "down"]},
             {"name": "b", "slack": "https://example.org/y"},

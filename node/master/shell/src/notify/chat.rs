@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::form::Words;
+use super::form::Templates;
 
 /// Invisible, and ends a mention or a run of backticks.
 const ZERO_WIDTH_SPACE: char = '\u{200b}';
@@ -18,7 +18,7 @@ pub enum Chat {
 
 impl Chat {
     /// The body for an incoming webhook. The markup of the channel's own template is kept.
-    pub fn body(self, words: &Words, known: &Value) -> Vec<u8> {
+    pub fn body(self, templates: &Templates, known: &Value) -> Vec<u8> {
         let mut escaped = known.clone();
         for value in escaped
             .as_object_mut()
@@ -32,14 +32,14 @@ impl Chat {
                 *text = self.escape(text);
             }
         }
-        let text = words.text(&escaped);
-        let body = match (&words.text, self) {
+        let text = templates.text(&escaped);
+        let body = match (&templates.text, self) {
             (Some(_), Chat::Slack | Chat::Mattermost) => json!({ "text": text }),
             (None, Chat::Slack) => {
-                json!({ "text": format!("{}: {text}", words.subject(&escaped)), "mrkdwn": false })
+                json!({ "text": format!("{}: {text}", templates.subject(&escaped)), "mrkdwn": false })
             }
             (None, Chat::Mattermost) => {
-                json!({ "text": format!("{}: {text}", words.subject(&escaped)) })
+                json!({ "text": format!("{}: {text}", templates.subject(&escaped)) })
             }
         };
         body.to_string().into_bytes()
@@ -73,12 +73,12 @@ mod tests {
     use super::*;
 
     fn body(chat: Chat, template: Option<&str>, output: &str) -> Value {
-        let words = Words {
+        let templates = Templates {
             text: template.map(|text| Template::parse(text).unwrap()),
-            ..Words::default()
+            ..Templates::default()
         };
         let known = json!({ "subject": "[Chronos] failed", "text": output, "exit_code": 3 });
-        serde_json::from_slice(&chat.body(&words, &known)).unwrap()
+        serde_json::from_slice(&chat.body(&templates, &known)).unwrap()
     }
 
     #[test]

@@ -15,7 +15,7 @@ use shoal_pki::ClusterKey;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
 
-use super::channels::{Channel, Channels, KINDS, PostForm, Way};
+use super::channels::{Channel, Channels, Destination, KINDS, PostForm};
 use super::{form, mail, post, services};
 use crate::controllers::Driver;
 use crate::limits::NOTIFY_TRY;
@@ -58,7 +58,7 @@ pub async fn run(driver: Driver, of_file: Channels, key: Option<ClusterKey>) {
 /// # Errors
 /// Why it failed. The message contains no credentials.
 pub async fn test(channel: &Channel) -> Result<(), String> {
-    if matches!(&channel.way, Way::Mail(way) if way.to.is_empty()) {
+    if matches!(&channel.destination, Destination::Mail(destination) if destination.to.is_empty()) {
         return Err("a test has no owner, so mail needs an address in `to`".to_owned());
     }
     let (name, time) = (&channel.record.name, clock::calendar().as_nanos());
@@ -139,23 +139,23 @@ async fn send(channel: &Channel, known: &Value) -> Result<(), String> {
 }
 
 async fn deliver(channel: &Channel, known: &Value) -> Result<(), String> {
-    let words = &channel.words;
-    match &channel.way {
-        Way::Heartbeat(url) => post::get(url).await,
-        Way::Mail(way) => {
-            let (subject, text) = (words.subject(known), words.text(known));
-            mail::send(way, known, &subject, &text).await
+    let templates = &channel.templates;
+    match &channel.destination {
+        Destination::Heartbeat(url) => post::get(url).await,
+        Destination::Mail(destination) => {
+            let (subject, text) = (templates.subject(known), templates.text(known));
+            mail::send(destination, known, &subject, &text).await
         }
-        Way::Command(line) => command(line, &words.body(known)).await,
-        Way::Post {
+        Destination::Command(line) => command(line, &templates.body(known)).await,
+        Destination::Post {
             url,
             form: PostForm::Chat(chat),
-        } => post::post(url, &[], chat.body(words, known)).await,
-        Way::Post {
+        } => post::post(url, &[], chat.body(templates, known)).await,
+        Destination::Post {
             url,
             form: PostForm::Webhook(secret),
         } => {
-            let body = words.body(known);
+            let body = templates.body(known);
             let signed = secret
                 .as_ref()
                 .map(|secret| ("shoal-signature", sign(secret, &body)));

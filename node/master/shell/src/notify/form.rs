@@ -5,28 +5,28 @@ use shoal_api::job::News;
 use shoal_api::task::Exit;
 use shoal_builtin::jobs::{LetterRow, OutputRow};
 
-use super::template::{Shape, Template};
+use super::template::{JsonTemplate, Template};
 
 /// How a channel puts it; as others do where it says nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Words {
+pub struct Templates {
     /// The first line.
     pub subject: Option<Template>,
     /// What people read.
     pub text: Option<Template>,
     /// What programs get.
-    pub body: Option<Shape>,
+    pub body: Option<JsonTemplate>,
 }
 
-impl Words {
+impl Templates {
     /// The first line of what is known.
     pub fn subject(&self, known: &Value) -> String {
-        in_words(self.subject.as_ref(), known, "subject")
+        render(self.subject.as_ref(), known, "subject")
     }
 
     /// What people read of it.
     pub fn text(&self, known: &Value) -> String {
-        in_words(self.text.as_ref(), known, "text")
+        render(self.text.as_ref(), known, "text")
     }
 
     /// What programs get of it.
@@ -36,7 +36,7 @@ impl Words {
     }
 }
 
-fn in_words(own: Option<&Template>, known: &Value, usual: &str) -> String {
+fn render(own: Option<&Template>, known: &Value, usual: &str) -> String {
     match own {
         Some(template) => template.fill(known),
         None => known[usual].as_str().unwrap_or_default().to_owned(),
@@ -82,7 +82,7 @@ fn text(letter: &LetterRow, output: &OutputRow) -> String {
     lines.join("\n")
 }
 
-/// All that is known, by the names of [`super::template::PLACES`]. Who hears of one letter twice knows it by its id.
+/// All that is known, by the names of [`super::template::PLACEHOLDERS`]. Who hears of one letter twice knows it by its id.
 pub fn document(id: &str, letter: &LetterRow, output: Option<&OutputRow>) -> Value {
     let run = letter.run.as_ref();
     let task = run.and_then(|(id, run)| {
@@ -147,11 +147,11 @@ mod tests {
 
     use shoal_builtin::jobs::Tail;
 
-    use super::super::template::PLACES;
+    use super::super::template::PLACEHOLDERS;
     use super::*;
 
     #[test]
-    fn all_that_is_known_has_a_place() {
+    fn every_document_key_has_a_placeholder() {
         let output = OutputRow {
             stdout: Tail::default(),
             stderr: Tail {
@@ -160,19 +160,19 @@ mod tests {
             },
         };
         let known = document("1", &sample(""), Some(&output));
-        let mut places = PLACES.to_vec();
+        let mut places = PLACEHOLDERS.to_vec();
         places.sort_unstable();
         let mut keys: Vec<&String> = known.as_object().unwrap().keys().collect();
         keys.sort_unstable();
         assert_eq!(keys, places);
-        let usual = Words::default();
+        let usual = Templates::default();
         assert_eq!(usual.subject(&known), "[Chronos] job 'backup' failed!");
         let text = usual.text(&known);
         assert!(text.ends_with("Last output:\nno route"), "{text}");
-        let own = Words {
+        let own = Templates {
             text: Some(Template::parse("{job}: {stderr}").unwrap()),
-            body: Some(Shape::parse(&json!({ "content": "{subject}" })).unwrap()),
-            ..Words::default()
+            body: Some(JsonTemplate::parse(&json!({ "content": "{subject}" })).unwrap()),
+            ..Templates::default()
         };
         assert_eq!(own.text(&known), "backup: no route\n");
         let body = String::from_utf8(own.body(&known)).unwrap();

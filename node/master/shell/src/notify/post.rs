@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_user_in_the_url_is_told_to_the_server() {
+    async fn credentials_in_the_url_are_sent_as_basic_auth() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let here = listener.local_addr().unwrap();
         let url = format!("http://ops:a%40b@{here}/jobs").parse().unwrap();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use shoal_api::Timestamp;
 use shoal_controllers::notifications::ServiceNotification;
 
-use super::template::PLACES;
+use super::template::PLACEHOLDERS;
 
 /// The document for channels. It has every key of that of a job.
 pub(super) fn document(id: &str, record: &ServiceNotification) -> Value {
@@ -40,7 +40,7 @@ pub(super) fn document(id: &str, record: &ServiceNotification) -> Value {
         document["desired"] = record.desired.into();
         document["deployment"] = record.deployment.as_deref().into();
     }
-    for place in PLACES {
+    for place in PLACEHOLDERS {
         if document.get(place).is_none() {
             document[place] = Value::Null;
         }
@@ -50,7 +50,7 @@ pub(super) fn document(id: &str, record: &ServiceNotification) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::super::template::PROBLEM_PLACES;
+    use super::super::template::PROBLEM_PLACEHOLDERS;
     use super::*;
 
     #[test]
@@ -60,14 +60,18 @@ mod tests {
             ..ServiceNotification::default()
         };
         let document = document("1", &record);
-        assert!(PROBLEM_PLACES.iter().all(|it| !document[it].is_null()));
+        assert!(
+            PROBLEM_PLACEHOLDERS
+                .iter()
+                .all(|it| !document[it].is_null())
+        );
         let keys = document.as_object().unwrap().len();
-        assert_eq!(keys, PLACES.len() + PROBLEM_PLACES.len());
+        assert_eq!(keys, PLACEHOLDERS.len() + PROBLEM_PLACEHOLDERS.len());
     }
 
     #[test]
     fn the_document_has_a_key_for_each_placeholder() {
         let document = document("1", &ServiceNotification::default());
-        assert_eq!(document.as_object().unwrap().len(), PLACES.len());
+        assert_eq!(document.as_object().unwrap().len(), PLACEHOLDERS.len());
     }
 }

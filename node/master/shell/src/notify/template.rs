@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 /// What has a place, by its name in the document that webhooks get.
-pub const PLACES: [&str; 23] = [
+pub const PLACEHOLDERS: [&str; 23] = [
     "id",
     "event",
     "job",
@@ -30,7 +30,7 @@ pub const PLACES: [&str; 23] = [
 ];
 
 /// The further keys in the document of a problem.
-pub const PROBLEM_PLACES: [&str; 5] = ["severity", "condition", "objects", "effects", "next"];
+pub const PROBLEM_PLACEHOLDERS: [&str; 5] = ["severity", "condition", "objects", "effects", "next"];
 
 /// A text with places.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Template(Vec<Part>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Text(String),
-    Place(&'static str),
+    Placeholder(&'static str),
 }
 
 impl Template {
@@ -67,7 +67,7 @@ impl Template {
                     "unmatched '{brace}'; write a placeholder such as {{job}}, or {brace}{brace} for a literal brace"
                 ));
             };
-            let all = [&PLACES[..], &PROBLEM_PLACES].concat();
+            let all = [&PLACEHOLDERS[..], &PROBLEM_PLACEHOLDERS].concat();
             let place = all.iter().copied().find(|place| *place == name);
             let place = place.ok_or_else(|| {
                 let name: String = name.chars().take(40).collect();
@@ -77,7 +77,7 @@ impl Template {
                 )
             })?;
             parts.push(Part::Text(std::mem::take(&mut plain)));
-            parts.push(Part::Place(place));
+            parts.push(Part::Placeholder(place));
             rest = behind;
         }
         plain.push_str(rest);
@@ -89,7 +89,7 @@ impl Template {
     pub fn fill(&self, known: &Value) -> String {
         let parts = self.0.iter().map(|part| match part {
             Part::Text(text) => text.clone(),
-            Part::Place(place) => written(&known[*place]),
+            Part::Placeholder(place) => written(&known[*place]),
         });
         parts.collect()
     }
@@ -97,11 +97,11 @@ impl Template {
     /// The place, if there is one and nothing else.
     fn only(&self) -> Option<&'static str> {
         match &self.0[..] {
-            [Part::Text(before), Part::Place(place), Part::Text(behind)]
-                if before.is_empty() && behind.is_empty() =>
-            {
-                Some(*place)
-            }
+            [
+                Part::Text(before),
+                Part::Placeholder(place),
+                Part::Text(behind),
+            ] if before.is_empty() && behind.is_empty() => Some(*place),
             _ => None,
         }
     }
@@ -118,36 +118,41 @@ fn written(value: &Value) -> String {
 
 /// A document whose texts are templates. What fills them can so not break it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum JsonTemplate {
     /// A text.
     Text(Template),
     /// A list.
-    List(Vec<Shape>),
+    List(Vec<JsonTemplate>),
     /// An object.
-    Object(Vec<(String, Shape)>),
+    Object(Vec<(String, JsonTemplate)>),
     /// Whatever has no text.
     Plain(Value),
 }
 
-impl Shape {
+impl JsonTemplate {
     /// Reads one.
     ///
     /// # Errors
     /// What is wrong with one of its texts, for people.
-    pub fn parse(document: &Value) -> Result<Shape, String> {
+    pub fn parse(document: &Value) -> Result<JsonTemplate, String> {
         Ok(match document {
-            Value::String(text) => Shape::Text(Template::parse(text)?),
-            Value::Array(list) => {
-                Shape::List(list.iter().map(Shape::parse).collect::<Result<_, _>>()?)
-            }
+            Value::String(text) => JsonTemplate::Text(Template::parse(text)?),
+            Value::Array(list) => JsonTemplate::List(
+                list.iter()
+                    .map(JsonTemplate::parse)
+                    .collect::<Result<_, _>>()?,
+            ),
             Value::Object(fields) => {
                 let fields = fields.iter().map(|(key, value)| {
-                    let shape = Shape::parse(value).map_err(|why| format!("{key}: {why}"))?;
+                    let shape =
+                        JsonTemplate::parse(value).map_err(|why| format!("{key}: {why}"))?;
                     Ok((key.clone(), shape))
                 });
-                Shape::Object(fields.collect::<Result<_, String>>()?)
+                JsonTemplate::Object(fields.collect::<Result<_, String>>()?)
             }
-            Value::Null | Value::Bool(_) | Value::Number(_) => Shape::Plain(document.clone()),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {
+                JsonTemplate::Plain(document.clone())
+            }
         })
     }
 
@@ -155,18 +160,18 @@ impl Shape {
     /// number.
     pub fn fill(&self, known: &Value) -> Value {
         match self {
-            Shape::Text(template) => match template.only() {
+            JsonTemplate::Text(template) => match template.only() {
                 Some(place) => known[place].clone(),
                 None => Value::String(template.fill(known)),
             },
-            Shape::List(list) => list.iter().map(|shape| shape.fill(known)).collect(),
-            Shape::Object(fields) => {
+            JsonTemplate::List(list) => list.iter().map(|shape| shape.fill(known)).collect(),
+            JsonTemplate::Object(fields) => {
                 let fields = fields
                     .iter()
                     .map(|(key, shape)| (key.clone(), shape.fill(known)));
                 Value::Object(fields.collect::<Map<String, Value>>())
             }
-            Shape::Plain(value) => value.clone(),
+            JsonTemplate::Plain(value) => value.clone(),
         }
     }
 }
@@ -178,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_filled_and_mistakes_are_told() {
+    fn placeholders_are_filled_and_errors_are_reported() {
         let known = json!({ "job": "backup", "exit_code": 3, "host": null });
         for (text, expected) in [
             ("{job} ended with {exit_code}", "backup ended with 3"),
@@ -200,15 +205,15 @@ mod tests {
     }
 
     #[test]
-    fn what_fills_a_document_does_not_break_it() {
+    fn substituted_values_cannot_break_the_json() {
         let shape =
             json!({ "text": "{job}: {message}", "code": "{exit_code}", "tags": ["{job}", 1] });
-        let shape = Shape::parse(&shape).unwrap();
+        let shape = JsonTemplate::parse(&shape).unwrap();
         let known = json!({ "job": "a", "message": "\"}, {", "exit_code": 3 });
         let expected = json!({ "text": "a: \"}, {", "code": 3, "tags": ["a", 1] });
         assert_eq!(shape.fill(&known), expected);
         let wrong = json!({ "embeds": [{ "title": "{tilte}" }] });
-        let why = Shape::parse(&wrong).unwrap_err();
+        let why = JsonTemplate::parse(&wrong).unwrap_err();
         assert!(
             why.starts_with("embeds: title: unknown placeholder {tilte}"),
             "{why}"

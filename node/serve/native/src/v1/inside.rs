@@ -21,7 +21,7 @@ use shoal_http::query::encode;
 use shoal_http::reply::{self, Reply, ReplyBody};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_master_shell::drive::tunnels::Unreached;
+use shoal_master_shell::drive::tunnels::TunnelError;
 use shoal_serve_core::exec::authorize_user;
 use shoal_serve_core::lease::Lease;
 use shoal_serve_core::responses::switching_to;
@@ -40,13 +40,13 @@ use crate::limits;
 /// Agents that are asked at one time for what their tasks use.
 pub(super) const ASKED_AT_ONCE: usize = 32;
 
-pub(super) fn away(error: &Unreached) -> Box<Reply> {
+pub(super) fn away(error: &TunnelError) -> Box<Reply> {
     let (status, hint) = match error {
-        Unreached::Silent(_) | Unreached::Broken(..) => (
+        TunnelError::Silent(_) | TunnelError::Broken(..) => (
             StatusCode::BAD_GATEWAY,
             "retry when the agent has reconnected; `shoal agents` shows its status",
         ),
-        Unreached::Busy => (StatusCode::SERVICE_UNAVAILABLE, ""),
+        TunnelError::Busy => (StatusCode::SERVICE_UNAVAILABLE, ""),
     };
     Box::new(reply::problem(status, error.to_string(), "", hint))
 }
