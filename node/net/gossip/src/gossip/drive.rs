@@ -13,8 +13,8 @@ use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
 use super::counts::Counts;
-use super::introductions::Introductions;
 use super::net::Socket;
+use super::pending_joins::Introductions;
 use super::seeds::Resolving;
 use super::streams::{Happened, Streams};
 use super::tags::TagBook;

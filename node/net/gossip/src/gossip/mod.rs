@@ -9,11 +9,11 @@ mod drive;
 pub mod duplicate;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod introductions;
 pub mod join_file;
 pub mod mdns;
 pub mod memory;
 mod net;
+mod pending_joins;
 mod seeds;
 mod streams;
 mod tags;
