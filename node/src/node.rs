@@ -116,7 +116,7 @@ fn start_gossip(
         Arc::clone(&keys),
         running.gossip.clone(),
     ));
-    tokio::spawn(keyring::follow(running.seals_with, Arc::clone(&keys)));
+    tokio::spawn(keyring::follow(running.primary_key, Arc::clone(&keys)));
     Ok(Started {
         gossip: running.gossip,
         changes: running.changes,
@@ -284,7 +284,7 @@ impl Node {
         }
         let is_needed = self.config.roles.master || self.config.roles.agent;
         let was_member = !self.memory.addresses().is_empty();
-        let over = gossip_over(self.gossip.watch_standing(), is_needed, was_member);
+        let over = gossip_over(self.gossip.watch_state(), is_needed, was_member);
         tokio::spawn(crate::systemd::supervise(Arc::clone(&self.api)));
         let mut agent = self.agent.take();
         let stop_tasks = agent.as_ref().map(|(own, _)| own.prepare_power_off());

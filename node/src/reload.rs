@@ -123,7 +123,7 @@ impl Reloader {
     ) -> Result<(), Failure> {
         let change = difference(&self.current, new);
         if let Some(tags) = change.tags {
-            let fit = gossip.bears_tags(tags.get().clone());
+            let fit = gossip.check_tags(tags.get().clone());
             fit.map_err(|error| Failure::new(Exit::Usage, format!("invalid tags: {error}"), ""))?;
         }
         let settings = new.clone();

@@ -1,6 +1,6 @@
 //! Decides when a node must stop because of its standing in the gossip.
 
-use shoal_gossip_shell::gossip::{End, Standing};
+use shoal_gossip_shell::gossip::{End, GossipState};
 use shoal_host::failure::{Exit, Failure};
 use tokio::sync::watch;
 
@@ -9,7 +9,7 @@ use crate::limits;
 /// Waits until this node may not gossip any more. A member that runs tasks, or may be a voter, does not end for
 /// a name that another has, too, nor does one that was a member in an earlier life: it says so from time to time.
 pub async fn gossip_over(
-    mut standing: watch::Receiver<Standing>,
+    mut standing: watch::Receiver<GossipState>,
     is_needed: bool,
     was_member: bool,
 ) -> Failure {
@@ -17,8 +17,8 @@ pub async fn gossip_over(
     loop {
         let seen = standing.borrow_and_update().clone();
         match seen {
-            Standing::Running => {}
-            Standing::NameRefused {
+            GossipState::Running => {}
+            GossipState::NameRefused {
                 ref name,
                 holder,
                 joined,
@@ -41,14 +41,14 @@ pub async fn gossip_over(
                     }
                 }
             }
-            Standing::Ended(End::Superseded { by }) => {
+            GossipState::Ended(End::Superseded { by }) => {
                 return Failure::new(
                     Exit::Failed,
                     format!("another process runs as this node, with generation {by}"),
                     "if this data directory is a copy or an old snapshot, `shoal reset DIR` makes it a new node",
                 );
             }
-            Standing::Ended(End::Left | End::Abandoned) => {
+            GossipState::Ended(End::Left | End::Abandoned) => {
                 return Failure::new(Exit::Failed, "gossip stopped", "");
             }
         }
@@ -73,7 +73,7 @@ mod tests {
             (true, false, true, false),
             (true, true, false, false),
         ] {
-            let refused = Standing::NameRefused {
+            let refused = GossipState::NameRefused {
                 name: Name::new("twin").expect("a name"),
                 holder: NodeId(2),
                 joined,

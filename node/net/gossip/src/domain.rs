@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_place_is_refused() {
+    fn invalid_domains_are_refused() {
         let long = format!("west/{}", "z".repeat(DOMAIN_NAME_BYTES + 1));
         for bad in [
             "",

@@ -217,7 +217,7 @@ fn listed(answers: Result<Answers, AskError>) -> Reply {
 fn unasked(error: AskError) -> Reply {
     let (status, hint) = match error {
         AskError::Ended => (StatusCode::SERVICE_UNAVAILABLE, "try another node"),
-        AskError::NotSealed(_) => (
+        AskError::NotEncrypted(_) => (
             StatusCode::CONFLICT,
             "set gossip_key_file on each node; keys are sent by gossip only when \
              gossip_encryption is required on every node",

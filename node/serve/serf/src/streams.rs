@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use shoal_api::Name;
-use shoal_gossip_shell::gossip::{Ended, Happening, Returned};
+use shoal_gossip_shell::gossip::{Ended, Notification, QueryUpdate};
 use shoal_gossip_shell::handlers::coalesce::Coalescer;
-use shoal_gossip_shell::handlers::{Occasion, spec};
+use shoal_gossip_shell::handlers::{Trigger, spec};
 use shoal_host::telemetry::log::tail::{self, Followed};
 use shoal_membership::{EventName, QueryEnd, QueryKey, QueryOptions, QueryRequest};
 use shoal_serve_core::audit;
@@ -31,7 +31,7 @@ pub(crate) enum Source {
     Events(Box<Events>, OwnedSemaphorePermit),
     Log(Box<tail::Follower>, OwnedSemaphorePermit),
     /// The first reply, if it was already taken, and the others.
-    Query(Option<Returned>, mpsc::Receiver<Returned>),
+    Query(Option<QueryUpdate>, mpsc::Receiver<QueryUpdate>),
 }
 
 impl Source {
@@ -46,7 +46,7 @@ impl Source {
         }
         let events = Events {
             types: types.to_owned(),
-            happenings: call.gossip.happenings(),
+            notifications: call.gossip.notifications(),
             coalescer: Coalescer::new(&call.gossip.members()),
             pending,
         };
@@ -86,13 +86,13 @@ impl Source {
         let request = QueryRequest::new(name, query.payload, options).map_err(Refusal::invalid)?;
         let mut replies = call.gossip.ask(request).await?;
         // Gossip handles requests in order, so a refusal of the query arrives before this result.
-        call.gossip.picture().await?;
+        call.gossip.local_status().await?;
         match replies.try_recv().ok() {
-            Some(Returned::End(QueryEnd::TooMany)) => Err(Refusal {
+            Some(QueryUpdate::End(QueryEnd::TooMany)) => Err(Refusal {
                 status: http::StatusCode::TOO_MANY_REQUESTS,
                 message: "too many queries are in progress on this node".to_owned(),
             }),
-            Some(Returned::End(QueryEnd::Leaving)) => Err(Ended.into()),
+            Some(QueryUpdate::End(QueryEnd::Leaving)) => Err(Ended.into()),
             first => Ok(Source::Query(first, replies)),
         }
     }
@@ -119,7 +119,7 @@ impl Source {
                 if next.is_none() {
                     next = replies.recv().await;
                 }
-                while let Some(Returned::Reply(reply)) = next {
+                while let Some(QueryUpdate::Reply(reply)) = next {
                     let (from, payload) = (members::name_of(&reply), reply.answer);
                     let kind = if payload.is_some() { "response" } else { "ack" };
                     send(Body::QueryProgress {
@@ -149,7 +149,7 @@ fn permit(call: &Call<'_>) -> Result<OwnedSemaphorePermit, Refusal> {
 /// Events of the selected types, coalesced as for event handlers.
 pub(crate) struct Events {
     types: String,
-    happenings: broadcast::Receiver<Happening>,
+    notifications: broadcast::Receiver<Notification>,
     coalescer: Coalescer,
     pending: PendingQueries,
 }
@@ -158,8 +158,8 @@ impl Events {
     async fn next(&mut self) -> Result<Vec<Body>, Close> {
         let due = self.coalescer.due();
         let mut events = tokio::select! {
-            happening = self.happenings.recv() => match happening {
-                Ok(happening) => Vec::from_iter(self.coalescer.take(happening, Instant::now())),
+            notification = self.notifications.recv() => match notification {
+                Ok(notification) => Vec::from_iter(self.coalescer.take(notification, Instant::now())),
                 // The protocol cannot report a gap.
                 Err(RecvError::Lagged(_)) => return Err(Close::Slow),
                 Err(RecvError::Closed) => return Err(Close::Finished),
@@ -170,24 +170,24 @@ impl Events {
         Ok(events.into_iter().map(|event| self.record(event)).collect())
     }
 
-    fn record(&self, occasion: Occasion) -> Body {
+    fn record(&self, trigger: Trigger) -> Body {
         let (event, name) = (
-            occasion.word(),
-            occasion.name().unwrap_or_default().to_owned(),
+            trigger.word(),
+            trigger.name().unwrap_or_default().to_owned(),
         );
-        match occasion {
-            Occasion::Members(_, members) => Body::MemberEvent {
+        match trigger {
+            Trigger::Members(_, members) => Body::MemberEvent {
                 event,
                 members: members.iter().map(SerfMember::from).collect(),
             },
-            Occasion::Event(user) => Body::UserEvent {
+            Trigger::Event(user) => Body::UserEvent {
                 event,
                 l_time: user.ltime.0,
                 name,
                 payload: user.payload,
                 coalesce: user.coalesce,
             },
-            Occasion::Query(query) => Body::QueryEvent {
+            Trigger::Query(query) => Body::QueryEvent {
                 event,
                 id: self.pending.add(query.key),
                 l_time: query.key.ltime.0,

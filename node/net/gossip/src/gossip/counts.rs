@@ -123,7 +123,7 @@ impl Counts {
             reply_missed: counter(&GOSSIP_DROPPED, &["reply_missed"]),
             missed: counter(&GOSSIP_DROPPED, &["change_missed"]),
             members: STATUSES.map(|status| gauge(&MEMBERS, &[status.as_str()])),
-            plain: plain().into_iter().chain(talk()).collect(),
+            plain: plain().into_iter().chain(event_counters()).collect(),
             trips: histogram(&catalogue::GOSSIP_TRIPS, &[]),
             health: gauge(&catalogue::GOSSIP_HEALTH, &[]),
             queued: ["updates", "news", "broadcasts"].map(queue),
@@ -194,7 +194,7 @@ impl Counts {
 }
 
 /// The counters of events, queries and broadcasts.
-fn talk() -> Vec<Plain> {
+fn event_counters() -> Vec<Plain> {
     let of = |metric, outcome: &'static str, count: fn(&Stats) -> u64| {
         (counter(metric, &[outcome]), count)
     };

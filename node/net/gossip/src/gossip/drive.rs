@@ -14,12 +14,12 @@ use tracing::{debug, info, warn};
 
 use super::counts::Counts;
 use super::net::Socket;
-use super::pending_joins::Introductions;
+use super::pending_joins::PendingJoins;
 use super::seeds::Resolving;
-use super::streams::{Happened, Streams};
+use super::streams::{StreamEvent, Streams};
 use super::tags::TagBook;
 use super::user_events::Waiting;
-use super::{Change, End, Happening, Picture, Removal, Request, Standing};
+use super::{Change, End, GossipState, LocalStatus, Notification, Removal, Request};
 use crate::limits;
 
 /// The machine's clock: nanoseconds since the driver was made.
@@ -41,14 +41,14 @@ impl Clock {
 }
 
 /// Where others see what happens.
-pub(super) struct Shown {
+pub(super) struct Publishers {
     pub changes: mpsc::Sender<Change>,
     pub members: watch::Sender<Arc<[Member]>>,
-    pub standing: watch::Sender<Standing>,
-    pub happenings: broadcast::Sender<Happening>,
+    pub state: watch::Sender<GossipState>,
+    pub notifications: broadcast::Sender<Notification>,
     pub answers: broadcast::Sender<SocketAddr>,
     pub inner: mpsc::Sender<Query>,
-    pub seals_with: watch::Sender<Option<KeyId>>,
+    pub primary_key: watch::Sender<Option<KeyId>>,
     pub times: broadcast::Sender<(NodeId, Timestamp)>,
     pub direct: broadcast::Sender<(NodeId, Bytes)>,
 }
@@ -63,12 +63,12 @@ pub(super) struct Drive {
     waiting: Waiting,
     streams: Streams,
     tags: TagBook,
-    shown: Shown,
+    publishers: Publishers,
     counts: Counts,
     counted: Instant,
     /// How often the seeds had been asked in vain when that was last logged.
-    lonely: u32,
-    introductions: Introductions,
+    logged_join_attempts: u32,
+    pending_joins: PendingJoins,
     /// Said by the machine and not shown yet; emptied after each batch.
     events: Vec<MemberEvent>,
     /// Changes were dropped since the reader was last told so.
@@ -83,11 +83,11 @@ impl Drive {
         mut socket: Socket,
         requests: mpsc::Receiver<Request>,
         secrecy: watch::Receiver<EncryptionConfig>,
-        shown: Shown,
+        publishers: Publishers,
         tags: TagBook,
     ) -> Drive {
         let counts = Counts::new();
-        counts.members(&shown.members.borrow());
+        counts.members(&publishers.members.borrow());
         Drive {
             machine,
             clock,
@@ -98,11 +98,11 @@ impl Drive {
             resolving: Resolving::default(),
             waiting: Waiting::default(),
             tags,
-            shown,
+            publishers,
             counts,
             counted: Instant::ZERO,
-            lonely: 0,
-            introductions: Introductions::default(),
+            logged_join_attempts: 0,
+            pending_joins: PendingJoins::default(),
             events: Vec::new(),
             missed: false,
             end: None,
@@ -117,10 +117,10 @@ impl Drive {
             self.receive();
             self.take_requests();
             self.wake();
-            self.show();
+            self.publish();
             if let Some(end) = self.end {
                 self.counts.machine(&self.machine);
-                self.shown.standing.send_replace(Standing::Ended(end));
+                self.publishers.state.send_replace(GossipState::Ended(end));
                 return end;
             }
             self.wait().await;
@@ -132,7 +132,7 @@ impl Drive {
         let wake = self
             .clock
             .at(deadline.unwrap_or(self.clock.now() + limits::COUNT));
-        let wake = (self.introductions.due()).map_or(wake, |due| due.min(wake));
+        let wake = (self.pending_joins.due()).map_or(wake, |due| due.min(wake));
         tokio::select! {
             biased;
             readable = self.socket.readable() => {
@@ -167,9 +167,9 @@ impl Drive {
         }
     }
 
-    fn take_stream(&mut self, happened: Happened) {
+    fn take_stream(&mut self, happened: StreamEvent) {
         self.step(match happened {
-            Happened::Frame {
+            StreamEvent::Frame {
                 stream,
                 from,
                 bytes,
@@ -178,7 +178,7 @@ impl Drive {
                 from,
                 bytes,
             },
-            Happened::Closed { stream, fault } => {
+            StreamEvent::Closed { stream, fault } => {
                 if let Some(fault) = fault {
                     self.counts.fault(fault);
                 }
@@ -221,8 +221,8 @@ impl Drive {
                 let told = changed.map(|tags| self.step(Input::SetTags(tags)));
                 drop(answer.send(told));
             }
-            Request::Picture(answer) => drop(answer.send(self.picture())),
-            Request::Tell(event) => self.step(Input::PublishEvent(event)),
+            Request::LocalStatus(answer) => drop(answer.send(self.local_status())),
+            Request::PublishEvent(event) => self.step(Input::PublishEvent(event)),
             Request::Direct(to, bytes) => self.step(Input::Direct { to, bytes }),
             Request::Ask(request, asker) => {
                 let token = self.waiting.add(asker);
@@ -242,8 +242,8 @@ impl Drive {
         }
     }
 
-    fn picture(&self) -> Picture {
-        Picture {
+    fn local_status(&self) -> LocalStatus {
+        LocalStatus {
             me: self.machine.me().clone(),
             joined: self.machine.is_joined(),
             name_holder: self.machine.name_holder(),
@@ -264,11 +264,11 @@ impl Drive {
     fn step(&mut self, input: Input) {
         self.machine.step(self.clock.now(), input);
         while let Some(output) = self.machine.poll_output() {
-            self.carry_out(output);
+            self.execute(output);
         }
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn execute(&mut self, output: Output) {
         match output {
             Output::Datagram { to, bytes } => {
                 if let Err(error) = self.socket.send(to, &bytes) {
@@ -281,20 +281,20 @@ impl Drive {
             Output::Close { stream } => self.streams.close(stream),
             Output::Event(event) => self.events.push(event),
             Output::Time { node, time } => {
-                let _nobody = self.shown.times.send((node, time));
+                let _nobody = self.publishers.times.send((node, time));
             }
-            Output::Direct { from, bytes } => drop(self.shown.direct.send((from, bytes))),
+            Output::Direct { from, bytes } => drop(self.publishers.direct.send((from, bytes))),
             Output::UserEvent(event) => {
                 debug!(name = %event.name, ltime = %event.ltime, "user event");
-                self.happen(Happening::Event(event));
+                self.notify(Notification::Event(event));
             }
             Output::Query(query) if query.name.is_internal() => {
                 // Whoever asks sees that this node does not answer, and asks again.
-                if let Err(error) = self.shown.inner.try_send(query) {
+                if let Err(error) = self.publishers.inner.try_send(query) {
                     debug!(%error, "cannot answer a query");
                 }
             }
-            Output::Query(query) => self.happen(Happening::Query(query)),
+            Output::Query(query) => self.notify(Notification::Query(query)),
             Output::Reply { token, reply } => {
                 if !self.waiting.reply(token, reply) {
                     self.counts.reply_missed();
@@ -303,10 +303,10 @@ impl Drive {
             Output::QueryEnded { token, end } => self.waiting.end(token, end),
             Output::PrimaryKeyChanged { key } => {
                 info!(%key, "switched to the primary gossip key that the cluster uses");
-                self.shown.seals_with.send_replace(Some(key));
+                self.publishers.primary_key.send_replace(Some(key));
             }
             Output::SeedAnswered { seed } => {
-                let _nobody = self.shown.answers.send(seed);
+                let _nobody = self.publishers.answers.send(seed);
             }
             Output::NameRefused { name, holder } => {
                 warn!(%name, %holder, "another live node has this name");
@@ -323,57 +323,57 @@ impl Drive {
     }
 
     /// Shows what changed: the list first, so that whoever hears of a change can read it there.
-    fn show(&mut self) {
+    fn publish(&mut self) {
         if !self.events.is_empty() {
             let members: Arc<[Member]> = self.machine.members().cloned().collect();
             self.counts.members(&members);
-            self.shown.members.send_replace(members);
+            self.publishers.members.send_replace(members);
             let now = tokio::time::Instant::now();
             for event in std::mem::take(&mut self.events) {
                 log(&event);
-                let told = self.introductions.take(event.clone(), now);
-                self.tell(told);
+                let told = self.pending_joins.take(event.clone(), now);
+                self.notify_member_events(told);
                 self.pass(event);
             }
         }
-        self.show_name();
-        let late = self.introductions.late(tokio::time::Instant::now());
-        self.tell(late);
+        self.publish_name_conflict();
+        let late = self.pending_joins.late(tokio::time::Instant::now());
+        self.notify_member_events(late);
         let now = self.clock.now();
         if now.since(self.counted) >= limits::COUNT {
             self.counted = now;
             self.step(Input::Calendar(shoal_host::clock::calendar()));
             self.counts.machine(&self.machine);
-            self.complain();
-            self.resolving.renew(&self.shown.members.borrow());
+            self.warn_about_seeds();
+            self.resolving.renew(&self.publishers.members.borrow());
         }
     }
 
     /// Shows whether another node has this one's name, by what is known now.
-    fn show_name(&self) {
+    fn publish_name_conflict(&self) {
         let refused = self.machine.name_lost_to().and_then(|holder| {
-            Some(Standing::NameRefused {
+            Some(GossipState::NameRefused {
                 name: self.machine.me().name.clone()?,
                 holder,
                 joined: self.machine.members().nth(1).is_some(),
             })
         });
-        let standing = refused.unwrap_or_default();
-        self.shown.standing.send_if_modified(|shown| {
-            let changed = *shown != standing;
-            *shown = standing;
+        let state = refused.unwrap_or_default();
+        self.publishers.state.send_if_modified(|current| {
+            let changed = *current != state;
+            *current = state;
             changed
         });
     }
 
     /// Says that no seed answers, less and less often.
-    fn complain(&mut self) {
+    fn warn_about_seeds(&mut self) {
         let Some((times, seeds)) = self.machine.silent_seeds() else {
-            self.lonely = 0;
+            self.logged_join_attempts = 0;
             return;
         };
-        if times >= limits::ASKED_IN_VAIN.max(self.lonely.saturating_mul(2)) {
-            self.lonely = times;
+        if times >= limits::UNANSWERED_JOINS.max(self.logged_join_attempts.saturating_mul(2)) {
+            self.logged_join_attempts = times;
             if let Some(key) = self.machine.foreign_key() {
                 warn!(
                     ?seeds, times, %key,
@@ -395,24 +395,24 @@ impl Drive {
     }
 
     /// Tells whoever listens what happened to members.
-    fn tell(&self, events: Vec<MemberEvent>) {
+    fn notify_member_events(&self, events: Vec<MemberEvent>) {
         for event in events {
-            self.happen(Happening::Member(event));
+            self.notify(Notification::Member(event));
         }
     }
 
     /// Tells whoever listens; nobody may.
-    fn happen(&self, happening: Happening) {
-        let _nobody = self.shown.happenings.send(happening);
+    fn notify(&self, notification: Notification) {
+        let _nobody = self.publishers.notifications.send(notification);
     }
 
     fn pass(&mut self, event: MemberEvent) {
-        if self.missed && self.shown.changes.try_send(Change::Missed).is_ok() {
+        if self.missed && self.publishers.changes.try_send(Change::Missed).is_ok() {
             self.missed = false;
         }
         // A reader that is gone misses nothing.
         if let Err(mpsc::error::TrySendError::Full(_)) =
-            self.shown.changes.try_send(Change::Member(event))
+            self.publishers.changes.try_send(Change::Member(event))
         {
             self.missed = true;
             self.counts.missed();

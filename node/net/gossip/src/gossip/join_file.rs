@@ -20,12 +20,12 @@ use crate::limits;
 pub async fn watch(gossip: Gossip, file: PathBuf) {
     let mut last = Err(String::new());
     loop {
-        let read = look(file.clone()).await;
+        let read = read_async(file.clone()).await;
         if read != last {
             last = read;
             match &last {
                 Ok(text) => {
-                    let seeds = tell(&file, text);
+                    let seeds = parse_and_log(&file, text);
                     if gossip.join(seeds).await.is_err() {
                         return;
                     }
@@ -36,7 +36,7 @@ pub async fn watch(gossip: Gossip, file: PathBuf) {
             }
         }
         tokio::select! {
-            () = sleep(limits::JOIN_FILE_LOOK) => {}
+            () = sleep(limits::JOIN_FILE_POLL) => {}
             () = gossip.over() => return,
         }
     }
@@ -44,7 +44,7 @@ pub async fn watch(gossip: Gossip, file: PathBuf) {
 
 /// The seeds that a file has now; none if it cannot be read.
 pub async fn seeds(file: PathBuf) -> Vec<HostPort> {
-    parse(&look(file).await.unwrap_or_default()).0
+    parse(&read_async(file).await.unwrap_or_default()).0
 }
 
 /// Why a file cannot be read, or its first lines that are not addresses.
@@ -53,14 +53,14 @@ pub fn problems(file: &Path) -> Vec<String> {
         Ok(text) => parse(&text).1,
         Err(why) => return vec![format!("cannot read the file: {why}")],
     };
-    let first = wrong.iter().take(limits::JOIN_FILE_TOLD);
+    let first = wrong.iter().take(limits::JOIN_FILE_ERRORS);
     first
         .map(|(line, why)| format!("line {line}: {why}"))
         .collect()
 }
 
 /// What the file says, on a thread that may wait for a slow disk.
-async fn look(file: PathBuf) -> Result<String, String> {
+async fn read_async(file: PathBuf) -> Result<String, String> {
     let reading = tokio::task::spawn_blocking(move || read(&file));
     reading.await.expect("reading a file does not panic")
 }
@@ -84,7 +84,7 @@ fn read(file: &Path) -> Result<String, String> {
 }
 
 /// The seeds of a text, with a word about what is none.
-fn tell(file: &Path, text: &str) -> Vec<HostPort> {
+fn parse_and_log(file: &Path, text: &str) -> Vec<HostPort> {
     let (mut seeds, wrong) = parse(text);
     let more = seeds.len().saturating_sub(shoal_membership::limits::SEEDS);
     seeds.truncate(shoal_membership::limits::SEEDS);
@@ -93,7 +93,7 @@ fn tell(file: &Path, text: &str) -> Vec<HostPort> {
         warn!(file = %file.display(), more, "the number of seeds exceeds the limit");
     }
     let mut told = String::new();
-    for (line, why) in wrong.iter().take(limits::JOIN_FILE_TOLD) {
+    for (line, why) in wrong.iter().take(limits::JOIN_FILE_ERRORS) {
         let gap = if told.is_empty() { "" } else { "; " };
         write!(told, "{gap}line {line}: {why}").expect("a text takes all");
     }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_lines_are_told_and_the_rest_counts() {
+    fn invalid_lines_are_reported_and_skipped() {
         let text = "# machines\n10.0.0.1:7946\n\n  db.example:7946  # the host\nno port\n\
                     [fd00::1]:7946\n10.0.0.1:7946\n10.0.0.1:70000\n\u{1b}[31m\n";
         let (seeds, wrong) = parse(text);

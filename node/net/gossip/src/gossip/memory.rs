@@ -89,26 +89,28 @@ impl Memory {
 
     /// What a running gossip knows.
     async fn of(gossip: &Gossip) -> Option<Memory> {
-        let picture = gossip.picture().await.ok()?;
+        let local_status = gossip.local_status().await.ok()?;
         let members = gossip.members();
-        let own = tags::cluster(&picture.me);
+        let own = tags::cluster(&local_status.me);
         let mut alive: Vec<_> = members
             .iter()
-            .filter(|member| member.id != picture.me.id && member.status == MemberStatus::Alive)
-            .filter(|member| !are_strangers(own, tags::cluster(member)))
+            .filter(|member| {
+                member.id != local_status.me.id && member.status == MemberStatus::Alive
+            })
+            .filter(|member| !in_different_clusters(own, tags::cluster(member)))
             .collect();
         alive.sort_by_key(|member| !tags::roles(member).master);
-        let ours = members
-            .iter()
-            .filter(|it| it.id != picture.me.id && !are_strangers(own, tags::cluster(it)));
+        let ours = members.iter().filter(|it| {
+            it.id != local_status.me.id && !in_different_clusters(own, tags::cluster(it))
+        });
         let names = ours.filter_map(|member| {
             let peer = tags::peer(member).filter(|peer| peer.ip().is_none())?;
             Some(format!("{}:{}", peer.host, member.gossip.port()))
         });
         Some(Memory {
             left: false,
-            event_time: picture.clocks.event.0,
-            query_time: picture.clocks.query.0,
+            event_time: local_status.clocks.event.0,
+            query_time: local_status.clocks.query.0,
             members: (alive.iter().take(limits::REMEMBERED))
                 .map(|member| member.gossip.to_string())
                 .chain(
@@ -117,7 +119,7 @@ impl Memory {
                         .take(limits::REMEMBERED_NAMES),
                 )
                 .collect(),
-            tags: picture.given,
+            tags: local_status.given,
         })
     }
 
@@ -129,14 +131,14 @@ impl Memory {
 }
 
 /// Whether two members are known to be of different clusters. Only masters say theirs.
-fn are_strangers(one: Option<ClusterId>, other: Option<ClusterId>) -> bool {
+fn in_different_clusters(one: Option<ClusterId>, other: Option<ClusterId>) -> bool {
     one.is_some() && other.is_some() && one != other
 }
 
 /// Keeps the file as new as what happens, but for a moment; once it is to stop, as new as that. Who is
 /// alone forgets nobody.
 pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop) {
-    let mut happenings = gossip.happenings();
+    let mut notifications = gossip.notifications();
     let mut stored = first;
     loop {
         let last = stop.is_wanted();
@@ -166,7 +168,7 @@ pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop
         }
         // The clocks also rise by what is not told to anybody here.
         tokio::select! {
-            next = timeout(limits::REMEMBER_AGAIN, happenings.recv()) => {
+            next = timeout(limits::REMEMBER_AGAIN, notifications.recv()) => {
                 if matches!(next, Ok(Err(RecvError::Closed))) {
                     return;
                 }
@@ -195,12 +197,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_masters_of_another_cluster_are_strangers() {
+    fn clusters_differ_only_if_both_are_known() {
         let (one, other) = (Some(ClusterId(1)), Some(ClusterId(2)));
-        assert!(are_strangers(one, other));
-        assert!(!are_strangers(one, one));
-        assert!(!are_strangers(one, None));
-        assert!(!are_strangers(None, other));
+        assert!(in_different_clusters(one, other));
+        assert!(!in_different_clusters(one, one));
+        assert!(!in_different_clusters(one, None));
+        assert!(!in_different_clusters(None, other));
     }
 
     #[test]

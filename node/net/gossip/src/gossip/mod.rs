@@ -42,7 +42,7 @@ mod tests;
 
 pub use net::Socket;
 pub use tags::{Given, TagChange, TagRefusal};
-pub use user_events::{Happening, Returned};
+pub use user_events::{Notification, QueryUpdate};
 
 /// Why the gossip did not start.
 #[derive(Debug, Error)]
@@ -68,7 +68,7 @@ pub enum Change {
 
 /// Where this node stands in the gossip.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum GossipState {
     /// As it should be.
     #[default]
     Running,
@@ -105,7 +105,7 @@ pub enum End {
 
 /// How the gossip of this node is at the moment.
 #[derive(Clone, Debug)]
-pub struct Picture {
+pub struct LocalStatus {
     /// This node.
     pub me: Member,
     /// Whether another living member is known.
@@ -130,10 +130,10 @@ enum Request {
     SetLanes(Vec<Arc<str>>),
     ConfigureTags(Tags),
     ChangeTags(TagChange, oneshot::Sender<Result<(), TagRefusal>>),
-    Picture(oneshot::Sender<Picture>),
-    Tell(EventBody),
+    LocalStatus(oneshot::Sender<LocalStatus>),
+    PublishEvent(EventBody),
     Direct(NodeId, Bytes),
-    Ask(QueryRequest, mpsc::Sender<Returned>),
+    Ask(QueryRequest, mpsc::Sender<QueryUpdate>),
     Answer(QueryKey, AnswerBody),
     Remove(NodeId, Removal),
     Rtt(NodeId, NodeId, oneshot::Sender<Option<Duration>>),
@@ -156,8 +156,8 @@ pub struct Gossip {
     id: NodeId,
     requests: mpsc::Sender<Request>,
     members: watch::Receiver<Arc<[Member]>>,
-    standing: watch::Receiver<Standing>,
-    happenings: broadcast::Sender<Happening>,
+    state: watch::Receiver<GossipState>,
+    notifications: broadcast::Sender<Notification>,
     answers: broadcast::Sender<SocketAddr>,
     times: broadcast::Sender<(NodeId, Timestamp)>,
     direct: broadcast::Sender<(NodeId, Bytes)>,
@@ -175,7 +175,7 @@ pub struct Running {
     pub inner: mpsc::Receiver<Query>,
     /// The key that the cluster turned out to seal with, if it was not this node's primary one: whoever keeps
     /// the keys is to make it so.
-    pub seals_with: watch::Receiver<Option<KeyId>>,
+    pub primary_key: watch::Receiver<Option<KeyId>>,
     /// Ends with the gossip.
     pub task: JoinHandle<End>,
 }
@@ -188,7 +188,7 @@ pub struct Running {
 /// [`StartError`]; nothing runs then.
 pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running, StartError> {
     let tags = tags::TagBook::new(config.tags, given);
-    config.tags = tags.told();
+    config.tags = tags.advertised();
     let clock = drive::Clock::new();
     let (secrecy, keys) = watch::channel(config.secrecy.clone());
     let id = config.id;
@@ -197,27 +197,27 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
     let (changes, changed) = mpsc::channel(limits::CHANGES);
     let first: Arc<[Member]> = machine.members().cloned().collect();
     let (show_members, members) = watch::channel(first);
-    let (show_standing, standing) = watch::channel(Standing::Running);
-    let happenings = user_events::happenings();
+    let (show_state, state) = watch::channel(GossipState::Running);
+    let notifications = user_events::notifications();
     let answers = broadcast::channel(limits::ANSWERS).0;
     let times = broadcast::channel(limits::TIMES).0;
     let direct = broadcast::channel(limits::DIRECT).0;
     let (inner, asked) = mpsc::channel(limits::INNER_QUERIES);
-    let (show_key, seals_with) = watch::channel(None);
+    let (show_key, primary_key) = watch::channel(None);
     let drive = drive::Drive::new(
         machine,
         clock,
         socket,
         requested,
         keys,
-        drive::Shown {
+        drive::Publishers {
             changes,
             members: show_members,
-            standing: show_standing,
-            happenings: happenings.clone(),
+            state: show_state,
+            notifications: notifications.clone(),
             answers: answers.clone(),
             inner,
-            seals_with: show_key,
+            primary_key: show_key,
             times: times.clone(),
             direct: direct.clone(),
         },
@@ -228,8 +228,8 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
             id,
             requests,
             members,
-            standing,
-            happenings,
+            state,
+            notifications,
             answers,
             times,
             direct,
@@ -237,7 +237,7 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
         },
         changes: changed,
         inner: asked,
-        seals_with,
+        primary_key,
         task: tokio::spawn(drive.run()),
     })
 }
@@ -262,8 +262,8 @@ impl Gossip {
     }
 
     /// Where this node stands, to wait for a change of it.
-    pub fn watch_standing(&self) -> watch::Receiver<Standing> {
-        self.standing.clone()
+    pub fn watch_state(&self) -> watch::Receiver<GossipState> {
+        self.state.clone()
     }
 
     /// Joins through any of these, and keeps trying. Names are resolved until they can be.
@@ -346,19 +346,19 @@ impl Gossip {
     ///
     /// # Errors
     /// Which bound they break together.
-    pub fn bears_tags(&self, given: Tags) -> Result<(), TagsError> {
+    pub fn check_tags(&self, given: Tags) -> Result<(), TagsError> {
         let mut own = self.me().tags;
         own.retain(|key, _| crate::tags::OWN.contains(&&**key));
-        tags::beside(&NodeTags::new(own)?, given).map(drop)
+        tags::merge(&NodeTags::new(own)?, given).map(drop)
     }
 
     /// How the gossip of this node is.
     ///
     /// # Errors
     /// [`Ended`] if the gossip is over.
-    pub async fn picture(&self) -> Result<Picture, Ended> {
+    pub async fn local_status(&self) -> Result<LocalStatus, Ended> {
         let (answer, answered) = oneshot::channel();
-        self.request(Request::Picture(answer)).await?;
+        self.request(Request::LocalStatus(answer)).await?;
         answered.await.map_err(|_| Ended)
     }
 
@@ -366,8 +366,8 @@ impl Gossip {
     ///
     /// # Errors
     /// [`Ended`] if the gossip is over.
-    pub async fn tell(&self, event: EventBody) -> Result<(), Ended> {
-        self.request(Request::Tell(event)).await
+    pub async fn publish_event(&self, event: EventBody) -> Result<(), Ended> {
+        self.request(Request::PublishEvent(event)).await
     }
 
     /// Asks members. What comes back waits in the channel, at most [`limits::REPLIES`]; dropping
@@ -375,13 +375,13 @@ impl Gossip {
     ///
     /// # Errors
     /// [`Ended`] if the gossip is over.
-    pub async fn ask(&self, query: QueryRequest) -> Result<mpsc::Receiver<Returned>, Ended> {
+    pub async fn ask(&self, query: QueryRequest) -> Result<mpsc::Receiver<QueryUpdate>, Ended> {
         let (asker, replies) = mpsc::channel(limits::REPLIES);
         self.request(Request::Ask(query, asker)).await?;
         Ok(replies)
     }
 
-    /// Answers a query that was heard as [`Happening::Query`]; only the first answer counts.
+    /// Answers a query that was heard as [`Notification::Query`]; only the first answer counts.
     ///
     /// # Errors
     /// [`Ended`] if the gossip is over.
@@ -406,18 +406,18 @@ impl Gossip {
 
     /// Waits for the end of the gossip.
     pub async fn over(&self) {
-        let mut standing = self.watch_standing();
+        let mut state = self.watch_state();
         // An error means that the gossip is over, which is what is waited for.
         drop(
-            standing
-                .wait_for(|standing| matches!(standing, Standing::Ended(_)))
+            state
+                .wait_for(|state| matches!(state, GossipState::Ended(_)))
                 .await,
         );
     }
 
-    /// What happens from here on, at most [`limits::HAPPENINGS`] waiting.
-    pub fn happenings(&self) -> broadcast::Receiver<Happening> {
-        self.happenings.subscribe()
+    /// What happens from here on, at most [`limits::NOTIFICATIONS`] waiting.
+    pub fn notifications(&self) -> broadcast::Receiver<Notification> {
+        self.notifications.subscribe()
     }
 
     /// What the clocks of other members say from here on, each as it is heard; at most [`limits::TIMES`] waiting.

@@ -14,16 +14,16 @@ use crate::limits;
 
 /// Members that joined and have not said who they are. Bounded by the list of members.
 #[derive(Debug, Default)]
-pub(super) struct Introductions {
+pub(super) struct PendingJoins {
     waiting: BTreeMap<NodeId, (Instant, Member)>,
 }
 
-impl Introductions {
+impl PendingJoins {
     /// What is to be told for what happened, in order.
     pub fn take(&mut self, event: MemberEvent, now: Instant) -> Vec<MemberEvent> {
         match event {
             MemberEvent::Joined(member) if !is_described(&member) => {
-                let until = now + limits::INTRODUCTION;
+                let until = now + limits::JOIN_EVENT_WAIT;
                 self.waiting.insert(member.id, (until, member));
                 Vec::new()
             }
@@ -95,8 +95,8 @@ mod tests {
     }
 
     #[test]
-    fn who_joins_is_told_with_its_name_or_soon() {
-        let mut all = Introductions::default();
+    fn a_join_is_reported_with_its_name_or_after_a_timeout() {
+        let mut all = PendingJoins::default();
         let now = Instant::now();
         let (bare, named) = (
             member(MemberStatus::Alive, None),

@@ -62,7 +62,7 @@ impl Resolving {
                 it.status == MemberStatus::Alive && resolved.addresses.contains(&it.gossip)
             };
             let is_live = members.iter().any(is_seed);
-            if age >= limits::RESOLVE_ANEW
+            if age >= limits::RESOLVE_REFRESH
                 || (!is_live && resolved.misses < limits::RESOLVE_QUICKLY)
             {
                 resolved.misses = if is_live {

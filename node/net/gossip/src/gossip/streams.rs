@@ -24,7 +24,7 @@ use crate::limits;
 
 /// What happened on a stream.
 #[derive(Debug)]
-pub(super) enum Happened {
+pub(super) enum StreamEvent {
     Frame {
         stream: StreamId,
         from: SocketAddr,
@@ -84,8 +84,8 @@ impl From<Elapsed> for Broken {
 #[derive(Debug)]
 pub(super) struct Streams {
     listener: TcpListener,
-    tell: mpsc::Sender<Happened>,
-    happened: mpsc::Receiver<Happened>,
+    sender: mpsc::Sender<StreamEvent>,
+    events: mpsc::Receiver<StreamEvent>,
     /// What is to be sent on each; without one the stream ends once all before is sent.
     queues: BTreeMap<StreamId, mpsc::Sender<Bytes>>,
     /// Open ones that others opened.
@@ -95,11 +95,11 @@ pub(super) struct Streams {
 
 impl Streams {
     pub fn new(listener: TcpListener) -> Streams {
-        let (tell, happened) = mpsc::channel(limits::FRAMES);
+        let (sender, events) = mpsc::channel(limits::FRAMES);
         Streams {
             listener,
-            tell,
-            happened,
+            sender,
+            events,
             queues: BTreeMap::new(),
             taken: 0,
             accepted: 0,
@@ -108,15 +108,15 @@ impl Streams {
 
     /// Waits for something to happen. Streams of others are taken as long as there are few; the rest
     /// waits in the kernel.
-    pub async fn next(&mut self) -> Happened {
+    pub async fn next(&mut self) -> StreamEvent {
         loop {
             tokio::select! {
                 biased;
-                Some(happened) = self.happened.recv() => {
-                    if let Happened::Closed { stream, .. } = &happened {
+                Some(event) = self.events.recv() => {
+                    if let StreamEvent::Closed { stream, .. } = &event {
                         self.forget(*stream);
                     }
-                    return happened;
+                    return event;
                 }
                 taken = self.listener.accept(), if self.taken < limits::STREAMS_TAKEN => {
                     match taken {
@@ -124,7 +124,7 @@ impl Streams {
                         Err(error) => {
                             // Most likely no descriptors are left; some come back with time.
                             debug!(%error, "cannot accept a gossip stream");
-                            tokio::time::sleep(limits::STREAM_REST).await;
+                            tokio::time::sleep(limits::ACCEPT_RETRY).await;
                         }
                     }
                 }
@@ -146,14 +146,14 @@ impl Streams {
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         let (queue, queued) = mpsc::channel(STREAM_FRAMES);
         self.queues.insert(stream, queue);
-        let tell = self.tell.clone();
+        let sender = self.sender.clone();
         tokio::spawn(async move {
-            let told = timeout(
+            let result = timeout(
                 limits::STREAM,
-                exchange(socket, stream, from, queued, &tell),
+                exchange(socket, stream, from, queued, &sender),
             )
             .await;
-            end(stream, told, &tell).await;
+            end(stream, result, &sender).await;
         });
     }
 
@@ -161,16 +161,16 @@ impl Streams {
     pub fn open(&mut self, stream: StreamId, to: SocketAddr) {
         let (queue, queued) = mpsc::channel(STREAM_FRAMES);
         self.queues.insert(stream, queue);
-        let tell = self.tell.clone();
+        let sender = self.sender.clone();
         let own = self.listener.local_addr().ok().map(|address| address.ip());
         tokio::spawn(async move {
             let whole = async {
                 let opened = timeout(limits::STREAM_OPEN, shoal_host::dial::connect(own, to)).await;
                 let socket = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
-                exchange(socket, stream, to, queued, &tell).await
+                exchange(socket, stream, to, queued, &sender).await
             };
-            let told = timeout(limits::STREAM, whole).await;
-            end(stream, told, &tell).await;
+            let result = timeout(limits::STREAM, whole).await;
+            end(stream, result, &sender).await;
         });
     }
 
@@ -191,10 +191,10 @@ impl Streams {
 
 async fn end(
     stream: StreamId,
-    told: Result<Result<(), Broken>, Elapsed>,
-    tell: &mpsc::Sender<Happened>,
+    result: Result<Result<(), Broken>, Elapsed>,
+    sender: &mpsc::Sender<StreamEvent>,
 ) {
-    let broken = told.map_err(Broken::from).flatten().err();
+    let broken = result.map_err(Broken::from).flatten().err();
     if let Some(error) = &broken {
         debug!(?stream, %error, "a gossip stream failed");
     }
@@ -203,7 +203,7 @@ async fn end(
         Some(Broken::System(_)) | None => None,
     };
     // Nobody listens any more when the gossip is over.
-    let _over = tell.send(Happened::Closed { stream, fault }).await;
+    let _over = sender.send(StreamEvent::Closed { stream, fault }).await;
 }
 
 /// Carries frames both ways until either side has no more to say.
@@ -212,12 +212,12 @@ async fn exchange(
     stream: StreamId,
     from: SocketAddr,
     queued: mpsc::Receiver<Bytes>,
-    tell: &mpsc::Sender<Happened>,
+    sender: &mpsc::Sender<StreamEvent>,
 ) -> Result<(), Broken> {
     socket.set_nodelay(true)?;
     let (reading, writing) = socket.into_split();
     tokio::select! {
-        read = read(reading, stream, from, tell) => read,
+        read = read(reading, stream, from, sender) => read,
         written = write(writing, queued) => Ok(written?),
     }
 }
@@ -237,19 +237,19 @@ async fn read(
     mut socket: OwnedReadHalf,
     stream: StreamId,
     from: SocketAddr,
-    tell: &mpsc::Sender<Happened>,
+    sender: &mpsc::Sender<StreamEvent>,
 ) -> Result<(), Broken> {
     // What either side says takes less than what it may.
     for _ in 0..2 * STREAM_FRAMES {
         let Some(bytes) = timeout(limits::STREAM_FRAME, frame(&mut socket)).await?? else {
             return Ok(());
         };
-        let told = Happened::Frame {
+        let event = StreamEvent::Frame {
             stream,
             from,
             bytes,
         };
-        if tell.send(told).await.is_err() {
+        if sender.send(event).await.is_err() {
             return Ok(());
         }
     }
@@ -283,7 +283,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_no_frame_ends_its_stream_by_name() {
+    async fn an_invalid_frame_closes_its_stream_with_a_fault() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("it binds");
         let address = listener.local_addr().expect("it is bound");
         let mut streams = Streams::new(listener);
@@ -299,8 +299,8 @@ mod tests {
                 socket.write_all(bytes).expect("it is sent");
             });
             let fault = match streams.next().await {
-                Happened::Closed { fault, .. } => fault,
-                Happened::Frame { .. } => panic!("{bytes:?} has no frame"),
+                StreamEvent::Closed { fault, .. } => fault,
+                StreamEvent::Frame { .. } => panic!("{bytes:?} has no frame"),
             };
             assert_eq!(fault, expected, "{bytes:?}");
             sending.join().expect("it is sent");

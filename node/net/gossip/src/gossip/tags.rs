@@ -94,11 +94,11 @@ impl TagBook {
     }
 
     /// All that is told: what was given as far as it fits beside the node's own.
-    pub fn told(&self) -> NodeTags {
+    pub fn advertised(&self) -> NodeTags {
         let given = [self.given.all(), self.given.configured.clone()];
         let fitting = given
             .into_iter()
-            .find_map(|given| beside(&self.own, given).ok());
+            .find_map(|given| merge(&self.own, given).ok());
         self.with_lanes(fitting.unwrap_or_else(|| self.own.clone()))
     }
 
@@ -107,26 +107,26 @@ impl TagBook {
         let Some(names) = &self.lanes else {
             return tags;
         };
-        let fits = |value: &str| beside(&tags, Tags::from([(LANES.into(), value.into())])).ok();
+        let fits = |value: &str| merge(&tags, Tags::from([(LANES.into(), value.into())])).ok();
         fits(names).or_else(|| fits(ANY_LANE)).unwrap_or(tags)
     }
 
     /// Replaces the names of the agent's lanes.
     pub fn set_lanes(&mut self, names: &[Arc<str>]) -> NodeTags {
         self.lanes = (!names.is_empty()).then(|| names.join(",").into());
-        self.told()
+        self.advertised()
     }
 
     /// Takes other own ones.
     pub fn set_own(&mut self, own: NodeTags) -> NodeTags {
         self.own = own;
-        self.told()
+        self.advertised()
     }
 
     /// Takes what the configuration says.
     pub fn configure(&mut self, configured: Tags) -> NodeTags {
         self.given.configure(configured);
-        self.told()
+        self.advertised()
     }
 
     /// Changes those that were given.
@@ -137,14 +137,14 @@ impl TagBook {
         }
         let mut given = self.given.clone();
         given.change(change);
-        let tags = beside(&self.own, given.all())?;
+        let tags = merge(&self.own, given.all())?;
         self.given = given;
         Ok(self.with_lanes(tags))
     }
 }
 
 /// Own and given tags together, if they break no bound.
-pub(super) fn beside(own: &NodeTags, given: Tags) -> Result<NodeTags, TagsError> {
+pub(super) fn merge(own: &NodeTags, given: Tags) -> Result<NodeTags, TagsError> {
     let own = own.get().iter();
     let own = own.map(|(key, value)| (Arc::clone(key), Arc::clone(value)));
     NodeTags::new(given.into_iter().chain(own).collect())
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_on_a_key_counts() {
+    fn the_latest_change_of_a_key_wins() {
         let mut given = given(&[("db", "mongo"), ("rack", "a"), ("zone", "x")]);
         given.change(TagChange {
             set: tags(&[("rack", "b"), ("new", "1")]),

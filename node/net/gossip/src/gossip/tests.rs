@@ -83,7 +83,7 @@ async fn nodes_meet_tell_leave_and_die_over_real_sockets() {
 }
 
 #[tokio::test]
-async fn who_lost_the_others_is_no_newcomer_when_its_name_is_taken() {
+async fn an_isolated_member_counts_as_joined_in_a_name_conflict() {
     let (_holder, seed) = start_named(1, 1, "twin");
     let (twin, _) = start_named(2, 1, "twin");
     let (other, met) = start_node(3, 1);
@@ -99,13 +99,13 @@ async fn who_lost_the_others_is_no_newcomer_when_its_name_is_taken() {
         count(members, MemberStatus::Left) + count(members, MemberStatus::Failed) == 1
     })
     .await;
-    let mut standing = twin.gossip.watch_standing();
+    let mut state = twin.gossip.watch_state();
     twin.gossip.join(vec![seed]).await.expect("running");
-    let refused = standing.wait_for(|standing| *standing != Standing::Running);
+    let refused = state.wait_for(|state| *state != GossipState::Running);
     let refused = timeout(PATIENCE, refused).await.expect("it is refused");
     let refused = refused.expect("it runs").clone();
     assert!(
-        matches!(refused, Standing::NameRefused { joined: true, .. }),
+        matches!(refused, GossipState::NameRefused { joined: true, .. }),
         "{refused:?}"
     );
 }

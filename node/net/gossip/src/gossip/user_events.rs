@@ -10,7 +10,7 @@ use crate::limits;
 
 /// Something that this node sees happen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Happening {
+pub enum Notification {
     /// The list of members changed.
     Member(MemberEvent),
     /// Somebody told an event.
@@ -22,7 +22,7 @@ pub enum Happening {
 
 /// What comes back of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Returned {
+pub enum QueryUpdate {
     /// An acknowledgement or an answer.
     Reply(Reply),
     /// The last there is.
@@ -32,13 +32,13 @@ pub enum Returned {
 /// Queries of this node's own, by token.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    askers: BTreeMap<QueryToken, mpsc::Sender<Returned>>,
+    askers: BTreeMap<QueryToken, mpsc::Sender<QueryUpdate>>,
     last: u64,
 }
 
 impl Waiting {
     /// A token for one more.
-    pub fn add(&mut self, asker: mpsc::Sender<Returned>) -> QueryToken {
+    pub fn add(&mut self, asker: mpsc::Sender<QueryUpdate>) -> QueryToken {
         self.last += 1;
         let token = QueryToken(self.last);
         self.askers.insert(token, asker);
@@ -51,19 +51,19 @@ impl Waiting {
         let Some(asker) = self.askers.get(&token) else {
             return true;
         };
-        let sent = asker.try_send(Returned::Reply(reply));
+        let sent = asker.try_send(QueryUpdate::Reply(reply));
         !matches!(sent, Err(mpsc::error::TrySendError::Full(_)))
     }
 
     /// Ends one. The channel closes, so a reader that is too slow for the word sees it all the same.
     pub fn end(&mut self, token: QueryToken, end: QueryEnd) {
         if let Some(asker) = self.askers.remove(&token) {
-            let _closes = asker.try_send(Returned::End(end));
+            let _closes = asker.try_send(QueryUpdate::End(end));
         }
     }
 }
 
 /// A channel that everyone who wants may listen to; who is too slow is told how much it missed.
-pub(super) fn happenings() -> broadcast::Sender<Happening> {
-    broadcast::channel(limits::HAPPENINGS).0
+pub(super) fn notifications() -> broadcast::Sender<Notification> {
+    broadcast::channel(limits::NOTIFICATIONS).0
 }

@@ -10,8 +10,8 @@ use shoal_membership::UserEvent;
 use tokio::time::Instant;
 
 use super::is_internal;
-use super::job::Occasion;
-use crate::gossip::Happening;
+use super::job::Trigger;
+use crate::gossip::Notification;
 use crate::limits;
 
 /// What waits to be told to scripts. Bounded by the members, and by the names of events that allow it.
@@ -42,15 +42,15 @@ impl Coalescer {
     }
 
     /// Takes what happens; what need not wait is given back.
-    pub fn take(&mut self, happening: Happening, now: Instant) -> Option<Occasion> {
-        if is_internal(&happening) {
+    pub fn take(&mut self, notification: Notification, now: Instant) -> Option<Trigger> {
+        if is_internal(&notification) {
             return None;
         }
-        match happening {
-            Happening::Query(query) => return Some(Occasion::Query(query)),
-            Happening::Event(event) if !event.coalesce => return Some(Occasion::Event(event)),
-            Happening::Event(event) => self.note_event(event, now),
-            Happening::Member(event) => self.note_member(event, now),
+        match notification {
+            Notification::Query(query) => return Some(Trigger::Query(query)),
+            Notification::Event(event) if !event.coalesce => return Some(Trigger::Event(event)),
+            Notification::Event(event) => self.note_event(event, now),
+            Notification::Member(event) => self.note_member(event, now),
         }
         None
     }
@@ -110,7 +110,7 @@ impl Coalescer {
     }
 
     /// All that waits, by kind; members whose name is not known yet wait on.
-    pub fn flush(&mut self, now: Instant) -> Vec<Occasion> {
+    pub fn flush(&mut self, now: Instant) -> Vec<Trigger> {
         if self.due().is_none_or(|due| now < due) {
             return Vec::new();
         }
@@ -132,8 +132,8 @@ impl Coalescer {
         let events = std::mem::take(&mut self.events).into_values().flatten();
         let members = kinds.into_iter();
         members
-            .map(|(word, members)| Occasion::Members(word, members))
-            .chain(events.map(Occasion::Event))
+            .map(|(word, members)| Trigger::Members(word, members))
+            .chain(events.map(Trigger::Event))
             .collect()
     }
 }
@@ -158,8 +158,8 @@ mod tests {
         }
     }
 
-    fn event(ltime: u64) -> Happening {
-        Happening::Event(UserEvent {
+    fn event(ltime: u64) -> Notification {
+        Notification::Event(UserEvent {
             ltime: LamportTime(ltime),
             name: EventName::new("reload").expect("a name"),
             payload: bytes::Bytes::new(),
@@ -172,14 +172,14 @@ mod tests {
         let start = Instant::now();
         let mut all = Coalescer::new(&[]);
         let alive = MemberStatus::Alive;
-        for happening in [
+        for notification in [
             MemberEvent::Joined(member(1, None, alive)),
             MemberEvent::Updated(member(1, Some("a"), alive)),
             MemberEvent::Joined(member(2, Some("b"), alive)),
             MemberEvent::Joined(member(3, None, alive)),
             MemberEvent::StatusChanged(member(2, Some("b"), MemberStatus::Failed)),
         ] {
-            assert_eq!(all.take(Happening::Member(happening), start), None);
+            assert_eq!(all.take(Notification::Member(notification), start), None);
         }
         for ltime in [5, 9, 7] {
             assert_eq!(all.take(event(ltime), start), None);
@@ -189,19 +189,19 @@ mod tests {
         assert_eq!(all.flush(later - Duration::from_millis(1)), []);
         let flushed = all.flush(later);
         let said: Vec<_> = (flushed.iter())
-            .map(|occasion| match occasion {
-                Occasion::Members(word, members) => format!("{word} {}", members[0].id.0),
-                Occasion::Event(event) => format!("{} {}", event.name, event.ltime),
-                Occasion::Query(_) => "query".to_owned(),
+            .map(|trigger| match trigger {
+                Trigger::Members(word, members) => format!("{word} {}", members[0].id.0),
+                Trigger::Event(event) => format!("{} {}", event.name, event.ltime),
+                Trigger::Query(_) => "query".to_owned(),
             })
             .collect();
         assert_eq!(said, ["member-failed 2", "member-join 1", "reload 9"]);
         all.take(
-            Happening::Member(MemberEvent::Updated(member(3, Some("c"), alive))),
+            Notification::Member(MemberEvent::Updated(member(3, Some("c"), alive))),
             later,
         );
         let most = later + limits::HANDLER_COALESCE_MOST;
-        let joined = Occasion::Members("member-join", vec![member(3, Some("c"), alive)]);
+        let joined = Trigger::Members("member-join", vec![member(3, Some("c"), alive)]);
         assert_eq!(all.flush(most), [joined]);
     }
 }

@@ -10,7 +10,7 @@ use crate::tags::OWN;
 
 /// What scripts run on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum Trigger {
     /// Something happened to members, by one of Serf's words.
     Members(&'static str, Vec<Member>),
     /// Somebody told an event.
@@ -19,22 +19,22 @@ pub enum Occasion {
     Query(Query),
 }
 
-impl Occasion {
+impl Trigger {
     /// Serf's word for it.
     pub fn word(&self) -> &'static str {
         match self {
-            Occasion::Members(word, _) => word,
-            Occasion::Event(_) => "user",
-            Occasion::Query(_) => "query",
+            Trigger::Members(word, _) => word,
+            Trigger::Event(_) => "user",
+            Trigger::Query(_) => "query",
         }
     }
 
     /// The name of an event or a query.
     pub fn name(&self) -> Option<&str> {
         match self {
-            Occasion::Members(..) => None,
-            Occasion::Event(event) => Some(event.name.as_str()),
-            Occasion::Query(query) => Some(query.name.as_str()),
+            Trigger::Members(..) => None,
+            Trigger::Event(event) => Some(event.name.as_str()),
+            Trigger::Query(query) => Some(query.name.as_str()),
         }
     }
 }
@@ -54,11 +54,11 @@ pub struct Job {
 
 impl Job {
     /// For a node, on an occasion.
-    pub fn of(me: &Member, occasion: &Occasion, dialect: Dialect) -> Job {
+    pub fn of(me: &Member, trigger: &Trigger, dialect: Dialect) -> Job {
         let me = &visible(me, dialect);
         let name = me.name.as_ref().map_or("", |name| name.as_str());
         let mut variables = vec![
-            ("SERF_EVENT".to_owned(), occasion.word().to_owned()),
+            ("SERF_EVENT".to_owned(), trigger.word().to_owned()),
             ("SERF_SELF_NAME".to_owned(), name.to_owned()),
             ("SERF_SELF_ROLE".to_owned(), role(me).to_owned()),
         ];
@@ -66,17 +66,17 @@ impl Job {
             variables.push((format!("SERF_TAG_{}", variable(key)), value.to_string()));
         }
         let mut put = |name: &str, value: String| variables.push((name.to_owned(), value));
-        let (input, answers) = match occasion {
-            Occasion::Members(_, members) => {
+        let (input, answers) = match trigger {
+            Trigger::Members(_, members) => {
                 let lines = members.iter().map(|it| line(&visible(it, dialect)));
                 (lines.collect::<String>().into(), None)
             }
-            Occasion::Event(event) => {
+            Trigger::Event(event) => {
                 put("SERF_USER_EVENT", event.name.as_str().to_owned());
                 put("SERF_USER_LTIME", event.ltime.to_string());
                 (ended(&event.payload), None)
             }
-            Occasion::Query(query) => {
+            Trigger::Query(query) => {
                 put("SERF_QUERY_NAME", query.name.as_str().to_owned());
                 put("SERF_QUERY_LTIME", query.key.ltime.to_string());
                 (ended(&query.payload), Some(query.key))
@@ -164,7 +164,7 @@ mod tests {
             tags: [("roles".into(), "member".into())].into(),
             ..member()
         };
-        let joined = Occasion::Members("member-join", vec![me.clone()]);
+        let joined = Trigger::Members("member-join", vec![me.clone()]);
         for (dialect, role, tags) in [
             (Dialect::Native, "member", "roles=member"),
             (Dialect::Serf(None), "", ""),
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn scripts_get_what_serf_gives_them() {
-        let joined = Occasion::Members("member-join", vec![member(), member()]);
+        let joined = Trigger::Members("member-join", vec![member(), member()]);
         let job = Job::of(&member(), &joined, Dialect::Native);
         let line = "db-1\t10.0.0.7\tdb\trole=db,x.y=a b\n";
         assert_eq!(String::from_utf8_lossy(&job.input), line.repeat(2));
@@ -195,7 +195,7 @@ mod tests {
             job.variables,
             pairs.map(|(k, v)| (k.to_owned(), v.to_owned()))
         );
-        let told = Occasion::Event(UserEvent {
+        let told = Trigger::Event(UserEvent {
             ltime: LamportTime(7),
             name: EventName::new("deploy").expect("a name"),
             payload: Bytes::from("1.4"),

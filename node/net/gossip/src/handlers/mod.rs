@@ -21,12 +21,12 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-use crate::gossip::{Gossip, Happening};
+use crate::gossip::{Gossip, Notification};
 use crate::limits;
 use coalesce::Coalescer;
 use job::Job;
 
-pub use job::Occasion;
+pub use job::Trigger;
 pub use spec::HandlerSpec;
 
 /// Each is shown from the start, so that the first one is a change.
@@ -59,16 +59,16 @@ impl Handlers {
 
     /// Leaves the gossip. In Serf's dialect, it then runs the `member-leave` handlers for this node itself.
     pub async fn leave(&self, gossip: &Gossip) {
-        let picture = gossip.picture().await;
+        let local_status = gossip.local_status().await;
         gossip.leave().await;
-        let (Ok(picture), Dialect::Serf(_)) = (picture, self.dialect) else {
+        let (Ok(local_status), Dialect::Serf(_)) = (local_status, self.dialect) else {
             return;
         };
-        let occasion = Occasion::Members("member-leave", vec![picture.me.clone()]);
-        let job = Job::of(&picture.me, &occasion, self.dialect);
+        let trigger = Trigger::Members("member-leave", vec![local_status.me.clone()]);
+        let job = Job::of(&local_status.me, &trigger, self.dialect);
         let specs = Arc::clone(&self.specs.borrow());
         for spec in specs.iter() {
-            for _ in 0..spec.runs(&occasion, self.dialect) {
+            for _ in 0..spec.runs(&trigger, self.dialect) {
                 run::run(&spec.script, &job).await;
             }
         }
@@ -82,7 +82,7 @@ pub fn start(gossip: Gossip, specs: Vec<HandlerSpec>, dialect: Dialect) -> Handl
     }
     let (sender, watched) = watch::channel(Arc::from(specs));
     // Before it returns: the node may join at once.
-    let known = (gossip.happenings(), Coalescer::new(&gossip.members()));
+    let known = (gossip.notifications(), Coalescer::new(&gossip.members()));
     tokio::spawn(serve(gossip, known, watched, dialect));
     Handlers {
         specs: sender,
@@ -98,16 +98,16 @@ struct Worker {
 
 async fn serve(
     gossip: Gossip,
-    (mut happenings, mut coalescer): (Receiver<Happening>, Coalescer),
+    (mut notifications, mut coalescer): (Receiver<Notification>, Coalescer),
     mut watched: watch::Receiver<Arc<[HandlerSpec]>>,
     dialect: Dialect,
 ) {
-    if let Ok(picture) = gossip.picture().await {
-        coalescer.starts(picture.me, Instant::now());
+    if let Ok(local_status) = gossip.local_status().await {
+        coalescer.starts(local_status.me, Instant::now());
     }
     let shared = (dialect != Dialect::Native)
         .then(|| start_queue(&gossip, limits::HANDLER_JOBS * limits::HANDLERS));
-    let mut workers = hire(
+    let mut workers = assign_workers(
         &gossip,
         shared.as_ref(),
         &watched.borrow_and_update(),
@@ -119,10 +119,10 @@ async fn serve(
         let due = coalescer.due();
         let wake = due.unwrap_or_else(|| Instant::now() + limits::HANDLER_COALESCE_MOST);
         tokio::select! {
-            happening = happenings.recv() => match happening {
-                Ok(happening) => {
-                    if let Some(occasion) = coalescer.take(happening, Instant::now()) {
-                        dispatch(&gossip, dialect, &workers, vec![occasion]).await;
+            notification = notifications.recv() => match notification {
+                Ok(notification) => {
+                    if let Some(trigger) = coalescer.take(notification, Instant::now()) {
+                        dispatch(&gossip, dialect, &workers, vec![trigger]).await;
                     }
                 }
                 Err(RecvError::Lagged(missed)) => {
@@ -132,25 +132,25 @@ async fn serve(
                 Err(RecvError::Closed) => return,
             },
             changed = watched.changed(), if told => match changed {
-                Ok(()) => workers = hire(&gossip, shared.as_ref(), &watched.borrow_and_update(), workers),
+                Ok(()) => workers = assign_workers(&gossip, shared.as_ref(), &watched.borrow_and_update(), workers),
                 Err(_) => told = false,
             },
             () = sleep_until(wake) => {
-                let occasions = coalescer.flush(Instant::now());
-                dispatch(&gossip, dialect, &workers, occasions).await;
+                let triggers = coalescer.flush(Instant::now());
+                dispatch(&gossip, dialect, &workers, triggers).await;
             }
         }
     }
 }
 
 /// One for each specification; who has one already goes on, with all that waits.
-fn hire(
+fn assign_workers(
     gossip: &Gossip,
     shared: Option<&Queue>,
     specs: &[HandlerSpec],
     mut old: Vec<Worker>,
 ) -> Vec<Worker> {
-    let hire = |spec: &HandlerSpec| {
+    let assign_workers = |spec: &HandlerSpec| {
         if let Some(same) = old.iter().position(|worker| worker.spec == *spec) {
             return old.swap_remove(same);
         }
@@ -162,7 +162,7 @@ fn hire(
             jobs,
         }
     };
-    specs.iter().map(hire).collect()
+    specs.iter().map(assign_workers).collect()
 }
 
 fn start_queue(gossip: &Gossip, capacity: usize) -> Queue {
@@ -181,19 +181,19 @@ async fn work(gossip: Gossip, mut jobs: mpsc::Receiver<(Arc<str>, Job)>) {
     }
 }
 
-async fn dispatch(gossip: &Gossip, dialect: Dialect, workers: &[Worker], occasions: Vec<Occasion>) {
-    if occasions.is_empty() || workers.is_empty() {
+async fn dispatch(gossip: &Gossip, dialect: Dialect, workers: &[Worker], triggers: Vec<Trigger>) {
+    if triggers.is_empty() || workers.is_empty() {
         return;
     }
-    let Ok(picture) = gossip.picture().await else {
+    let Ok(local_status) = gossip.local_status().await else {
         return;
     };
-    for occasion in occasions {
+    for trigger in triggers {
         let runs = workers
             .iter()
-            .flat_map(|it| std::iter::repeat_n(it, it.spec.runs(&occasion, dialect)));
+            .flat_map(|it| std::iter::repeat_n(it, it.spec.runs(&trigger, dialect)));
         for worker in runs {
-            let job = Job::of(&picture.me, &occasion, dialect);
+            let job = Job::of(&local_status.me, &trigger, dialect);
             if worker
                 .jobs
                 .try_send((Arc::clone(&worker.spec.script), job))
@@ -216,10 +216,10 @@ fn role(member: &Member) -> &str {
 }
 
 /// Whether a happening may be of use to a handler.
-fn is_internal(happening: &Happening) -> bool {
-    match happening {
-        Happening::Event(event) => event.name.is_internal(),
-        Happening::Query(query) => query.name.is_internal(),
-        Happening::Member(_) => false,
+fn is_internal(notification: &Notification) -> bool {
+    match notification {
+        Notification::Event(event) => event.name.is_internal(),
+        Notification::Query(query) => query.name.is_internal(),
+        Notification::Member(_) => false,
     }
 }

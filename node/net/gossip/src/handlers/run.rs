@@ -25,7 +25,7 @@ static RUNNING: Semaphore = Semaphore::const_new(limits::HANDLERS_RUNNING);
 /// Keeps the handlers of the node's own leave from overlapping with queued ones, in Serf's dialect.
 static RUNNING_ALONE: Semaphore = Semaphore::const_new(1);
 /// Places for scripts that ended and left something behind that may still write.
-static LEFT_BEHIND: Semaphore = Semaphore::const_new(limits::HANDLERS_LEFT_BEHIND);
+static DRAINING: Semaphore = Semaphore::const_new(limits::HANDLERS_DRAINED);
 
 fn count(outcome: &'static str) {
     counter(&catalogue::HANDLER_RUNS, &[outcome]).increment(1);
@@ -47,7 +47,7 @@ pub async fn run(script: &str, job: &Job) -> Option<AnswerBody> {
             return None;
         }
     };
-    let output = attend(script, &mut child, &job.input).await;
+    let output = supervise(script, &mut child, &job.input).await;
     if output.code != Some(0) {
         let is_merged = job.dialect != Dialect::Native && output.errors.is_empty();
         let said = String::from_utf8_lossy(if is_merged {
@@ -93,7 +93,7 @@ struct Pipes {
     errors: Option<ChildStderr>,
 }
 
-async fn attend(script: &str, child: &mut Child, input: &[u8]) -> Output {
+async fn supervise(script: &str, child: &mut Child, input: &[u8]) -> Output {
     let stdin = child.stdin.take();
     let mut pipes = Pipes {
         out: child.stdout.take(),
@@ -113,9 +113,9 @@ async fn attend(script: &str, child: &mut Child, input: &[u8]) -> Output {
             head(&mut pipes.errors, &mut errors)
         );
     };
-    let (status, silent) = until_ended(script, child, talk).await;
+    let (status, silent) = wait_for_exit(script, child, talk).await;
     if !silent {
-        read_on(script, pipes);
+        drain_in_background(script, pipes);
     }
     Output {
         code: status.and_then(|status| status.code()),
@@ -125,7 +125,7 @@ async fn attend(script: &str, child: &mut Child, input: &[u8]) -> Output {
 }
 
 /// Waits for the end of the script itself. False beside it if somebody else still holds its pipes.
-async fn until_ended(
+async fn wait_for_exit(
     script: &str,
     child: &mut Child,
     talk: impl Future<Output = ()>,
@@ -147,18 +147,18 @@ async fn until_ended(
     };
     if !silent {
         // What it wrote last may still be on its way.
-        silent = timeout(limits::HANDLER_LAST_WORDS, talk).await.is_ok();
+        silent = timeout(limits::HANDLER_OUTPUT_WAIT, talk).await.is_ok();
     }
     (status, silent)
 }
 
 /// Reads what is written by those whom a script left behind, so that none of them ends by a broken
 /// pipe.
-fn read_on(script: &str, mut pipes: Pipes) {
-    let Ok(place) = LEFT_BEHIND.try_acquire() else {
+fn drain_in_background(script: &str, mut pipes: Pipes) {
+    let Ok(place) = DRAINING.try_acquire() else {
         tracing::warn!(
             script,
-            most = limits::HANDLERS_LEFT_BEHIND,
+            most = limits::HANDLERS_DRAINED,
             "too many background processes of event handlers keep their output open; redirect their output"
         );
         return;
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_script_leaves_behind_runs_on() {
+    async fn a_background_process_outlives_its_script() {
         let folder = tempfile::tempdir().expect("a folder");
         let (go, went) = (folder.path().join("go"), folder.path().join("went"));
         // It waits for the word, writes to the script's output, and then elsewhere.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Dialect;
-use super::job::Occasion;
+use super::job::Trigger;
 
 /// Serf's words for what a script can be run on.
 const WORDS: &[&str] = &[
@@ -61,15 +61,11 @@ impl HandlerSpec {
     }
 
     /// How often the script runs for an event. Serf runs it once for each type that matches.
-    pub fn runs(&self, occasion: &Occasion, dialect: Dialect) -> usize {
+    pub fn runs(&self, trigger: &Trigger, dialect: Dialect) -> usize {
         if self.on.is_empty() {
             return 1;
         }
-        let matches = self
-            .on
-            .iter()
-            .filter(|kind| selects(kind, occasion))
-            .count();
+        let matches = self.on.iter().filter(|kind| selects(kind, trigger)).count();
         match dialect {
             Dialect::Native => matches.min(1),
             Dialect::Serf(_) => matches,
@@ -78,10 +74,10 @@ impl HandlerSpec {
 }
 
 /// Whether an event type, such as `user:deploy`, matches an event.
-pub fn selects(kind: &str, occasion: &Occasion) -> bool {
+pub fn selects(kind: &str, trigger: &Trigger) -> bool {
     match kind.split_once(':') {
-        Some((kind, name)) => kind == occasion.word() && Some(name) == occasion.name(),
-        None => kind == "*" || kind == occasion.word(),
+        Some((kind, name)) => kind == trigger.word() && Some(name) == trigger.name(),
+        None => kind == "*" || kind == trigger.word(),
     }
 }
 

@@ -19,16 +19,16 @@ use crate::limits::KEYS_ASK_AGAIN;
 
 /// Keeps the keyring as the cluster has it, until the gossip ends. The receiver tells with which key the
 /// cluster turned out to seal.
-pub async fn follow(mut seals_with: watch::Receiver<Option<KeyId>>, keys: Arc<Keys>) {
+pub async fn follow(mut primary_key: watch::Receiver<Option<KeyId>>, keys: Arc<Keys>) {
     let mut up_to_date = false;
     loop {
         tokio::select! {
             biased;
-            changed = seals_with.changed() => {
+            changed = primary_key.changed() => {
                 if changed.is_err() {
                     return;
                 }
-                let id = *seals_with.borrow_and_update();
+                let id = *primary_key.borrow_and_update();
                 if let Some(id) = id {
                     change(&keys, Change::Use(id)).await;
                 }
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn each_asks_the_next_that_lives() {
+    fn each_node_queries_the_next_live_member() {
         use MemberStatus::{Alive, Failed};
         let all = [(1, Alive), (2, Failed), (3, Alive)].map(|(id, status)| member(id, status));
         let asks = |me| neighbour(&all, NodeId(me)).map(|member| member.id.0);

@@ -17,7 +17,7 @@ use shoal_membership::{AnswerBody, EventName, Policy, Query, QueryOptions, Query
 use tokio::sync::mpsc;
 
 use super::{Change, Keys};
-use crate::gossip::{Gossip, Returned};
+use crate::gossip::{Gossip, QueryUpdate};
 use crate::limits::KEYRING_ANSWERS;
 
 /// What a node asks others to do; none to list only. Without `Debug`, as it may hold a key.
@@ -87,7 +87,7 @@ pub enum AskError {
     Ended,
     /// A stranger could listen or answer.
     #[error("gossip_encryption is {mode} here, so keys cannot be sent over gossip", mode = key_text::policy(*.0))]
-    NotSealed(Policy),
+    NotEncrypted(Policy),
 }
 
 impl Answers {
@@ -144,7 +144,7 @@ pub async fn serve(mut asked: mpsc::Receiver<Query>, keys: Arc<Keys>, gossip: Go
 }
 
 fn answer(keys: &Keys, payload: &[u8]) -> Told {
-    let result = sealed(keys).map_err(|error| error.to_string());
+    let result = require_encryption(keys).map_err(|error| error.to_string());
     let result = result.and_then(|()| {
         // What serde_json says may repeat what it read.
         let asked: Asked = serde_json::from_slice(payload)
@@ -165,18 +165,18 @@ fn answer(keys: &Keys, payload: &[u8]) -> Told {
     }
 }
 
-fn sealed(keys: &Keys) -> Result<(), AskError> {
+fn require_encryption(keys: &Keys) -> Result<(), AskError> {
     match keys.secrecy().policy() {
         Policy::Required => Ok(()),
         policy @ (Policy::Off | Policy::Incoming | Policy::Outgoing) => {
-            Err(AskError::NotSealed(policy))
+            Err(AskError::NotEncrypted(policy))
         }
     }
 }
 
 /// Asks one other member, by its name, about its keyring; nothing if it does not answer.
 pub(super) async fn ask_one(keys: &Keys, member: &Member) -> Option<Told> {
-    sealed(keys).ok()?;
+    require_encryption(keys).ok()?;
     let payload = serde_json::to_vec(&Asked::of(None)).expect("it can be written");
     let options = QueryOptions {
         nodes: member.name.iter().cloned().collect(),
@@ -187,13 +187,13 @@ pub(super) async fn ask_one(keys: &Keys, member: &Member) -> Option<Told> {
     let mut replies = keys.gossip.ask(request).await.ok()?;
     loop {
         match replies.recv().await? {
-            Returned::Reply(reply) if reply.node == member.id => {
+            QueryUpdate::Reply(reply) if reply.node == member.id => {
                 if let Some(body) = reply.answer {
                     return serde_json::from_slice(&body).ok();
                 }
             }
-            Returned::Reply(_) => {}
-            Returned::End(_) => return None,
+            QueryUpdate::Reply(_) => {}
+            QueryUpdate::End(_) => return None,
         }
     }
 }
@@ -204,7 +204,7 @@ pub(super) async fn ask_one(keys: &Keys, member: &Member) -> Option<Told> {
 /// # Errors
 /// [`AskError`].
 pub async fn ask(keys: &Keys, change: Option<&Change>) -> Result<Answers, AskError> {
-    sealed(keys)?;
+    require_encryption(keys)?;
     let payload = serde_json::to_vec(&Asked::of(change)).expect("it can be written");
     let options = QueryOptions {
         timeout: Some(KEYRING_ANSWERS),
@@ -218,7 +218,7 @@ pub async fn ask(keys: &Keys, change: Option<&Change>) -> Result<Answers, AskErr
         .await
         .map_err(|_| AskError::Ended)?;
     let members: Vec<Member> = (keys.gossip.members().iter())
-        .filter(|member| lives(member))
+        .filter(|member| is_live(member))
         .cloned()
         .collect();
     let mut answers = Answers {
@@ -228,7 +228,7 @@ pub async fn ask(keys: &Keys, change: Option<&Change>) -> Result<Answers, AskErr
     let all = async {
         while answers.silent().next().is_some() {
             match replies.recv().await {
-                Some(Returned::Reply(reply)) => {
+                Some(QueryUpdate::Reply(reply)) => {
                     if let Some(told) = reply
                         .answer
                         .and_then(|body| serde_json::from_slice(&body).ok())
@@ -236,7 +236,7 @@ pub async fn ask(keys: &Keys, change: Option<&Change>) -> Result<Answers, AskErr
                         answers.told.insert(reply.node, told);
                     }
                 }
-                Some(Returned::End(_)) | None => return,
+                Some(QueryUpdate::End(_)) | None => return,
             }
         }
     };
@@ -245,7 +245,7 @@ pub async fn ask(keys: &Keys, change: Option<&Change>) -> Result<Answers, AskErr
     Ok(answers)
 }
 
-fn lives(member: &Member) -> bool {
+fn is_live(member: &Member) -> bool {
     match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => true,
         MemberStatus::Leaving | MemberStatus::Left | MemberStatus::Failed => false,
@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_asked_survives_the_road() {
+    fn requests_round_trip() {
         let key = key_text::generate();
         let changes = [
             None,
@@ -327,7 +327,7 @@ mod tests {
         let told = Told {
             error: "\u{10ffff}".repeat(75),
             keys: vec!["0123abcd".to_owned(); shoal_membership::limits::KEYS],
-            forgotten: vec!["0123abcd".to_owned(); crate::limits::KEYS_FORGOTTEN_TOLD],
+            forgotten: vec!["0123abcd".to_owned(); crate::limits::KEYS_FORGOTTEN_SENT],
         };
         let bytes = serde_json::to_vec(&told).unwrap();
         assert!(AnswerBody::new(bytes.into()).is_ok());

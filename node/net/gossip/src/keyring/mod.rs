@@ -17,7 +17,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_membership::{EncryptionConfig, Key, KeyId, Keyring, KeyringError, Policy};
 
 use crate::gossip::Gossip;
-use crate::limits::KEYS_FORGOTTEN_TOLD;
+use crate::limits::KEYS_FORGOTTEN_SENT;
 
 pub use back::follow;
 pub use managed::{Managed, Slot};
@@ -67,7 +67,12 @@ impl Found {
 /// # Errors
 /// Keys cannot be read, or there are none and the gossip is to be encrypted.
 pub fn find(data: &Path, given: &Given) -> Result<Found, Failure> {
-    find_beside(file::load(&data.join(FILE))?, told(given)?, data, given)
+    merge_keys(
+        file::load(&data.join(FILE))?,
+        configured_keys(given)?,
+        data,
+        given,
+    )
 }
 
 /// As [`find`], for a node of a TLS cluster. It needs no key of its own if the masters prescribe one.
@@ -100,17 +105,17 @@ pub fn find_managed(data: &Path, given: &Given, managed: Managed) -> Result<Foun
 }
 
 /// As [`find`], for a node that has these keys already, and is told those.
-fn find_beside(
+fn merge_keys(
     kept: Option<Keyring>,
-    told: Option<Keyring>,
+    configured: Option<Keyring>,
     data: &Path,
     given: &Given,
 ) -> Result<Found, Failure> {
-    let (ring, fresh) = match (kept, told) {
-        (Some(mut ring), told) => {
-            let told = told.filter(|_| given.policy != Policy::Off);
-            let fresh = match told {
-                Some(told) => take_new(data, &mut ring, &told)?,
+    let (ring, fresh) = match (kept, configured) {
+        (Some(mut ring), configured) => {
+            let configured = configured.filter(|_| given.policy != Policy::Off);
+            let fresh = match configured {
+                Some(configured) => take_new(data, &mut ring, &configured)?,
                 None => false,
             };
             (Some(ring), fresh)
@@ -135,12 +140,12 @@ fn find_beside(
 /// Takes the keys that the configuration has beside one that shows that they are of this node's cluster: one
 /// that it has, or had until its cluster changed it. They open from here on; which one seals is the
 /// cluster's to say. True if there were any.
-fn take_new(data: &Path, ring: &mut Keyring, told: &Keyring) -> Result<bool, Failure> {
+fn take_new(data: &Path, ring: &mut Keyring, configured: &Keyring) -> Result<bool, Failure> {
     let forgotten = file::load_forgotten(&data.join(FORGOTTEN))?;
     let is_new = |key: &&Key| !ring.has(key) && !forgotten.contains(&key.id());
-    let new: Vec<Key> = told.keys().iter().filter(is_new).cloned().collect();
-    if new.len() == told.keys().len() {
-        return Err(foreign(data, ring, told));
+    let new: Vec<Key> = configured.keys().iter().filter(is_new).cloned().collect();
+    if new.len() == configured.keys().len() {
+        return Err(foreign(data, ring, configured));
     }
     let mut taken = false;
     for key in new {
@@ -154,8 +159,8 @@ fn take_new(data: &Path, ring: &mut Keyring, told: &Keyring) -> Result<bool, Fai
 }
 
 /// With keys of which it knows none a node would go on as a member of the cluster that its data is of.
-fn foreign(data: &Path, ring: &Keyring, told: &Keyring) -> Failure {
-    let (id, kept) = (told.primary().id(), data.join(FILE));
+fn foreign(data: &Path, ring: &Keyring, configured: &Keyring) -> Failure {
+    let (id, kept) = (configured.primary().id(), data.join(FILE));
     let kept = kept.display();
     let old = ring.primary().id();
     Failure::new(
@@ -172,7 +177,7 @@ fn foreign(data: &Path, ring: &Keyring, told: &Keyring) -> Failure {
 }
 
 /// The keys of the configuration.
-fn told(given: &Given) -> Result<Option<Keyring>, Failure> {
+fn configured_keys(given: &Given) -> Result<Option<Keyring>, Failure> {
     match (&given.key, &given.file) {
         (Some(key), _) => Ok(Some(Keyring::new(key.clone()))),
         (None, Some(path)) => file::read_given(path).map(Some),
@@ -330,7 +335,7 @@ impl Keys {
         keys.iter().map(|key| key.id().to_string()).collect()
     }
 
-    /// The ids of keys that it was told to forget, the latest [`KEYS_FORGOTTEN_TOLD`], less those that it was
+    /// The ids of keys that it was told to forget, the latest [`KEYS_FORGOTTEN_SENT`], less those that it was
     /// given again.
     pub fn forgotten(&self) -> Vec<String> {
         let path = self.file.with_file_name(FORGOTTEN);
@@ -341,7 +346,7 @@ impl Keys {
         let held = self.ids();
         let ids = forgotten.iter().rev().map(KeyId::to_string);
         let ids = ids.filter(|id| !held.contains(id));
-        ids.take(KEYS_FORGOTTEN_TOLD).collect()
+        ids.take(KEYS_FORGOTTEN_SENT).collect()
     }
 
     /// Takes another policy, and those keys of the configuration that are new and of this cluster.
@@ -354,10 +359,10 @@ impl Keys {
             return Ok(());
         }
         // The file may be on a slow disk, or a pipe: nobody else waits for it.
-        let told = told(given)?;
+        let configured = configured_keys(given)?;
         let mut secrecy = self.lock();
         let kept = secrecy.keyring().cloned();
-        let new = find_beside(kept, told, data, given)?.keep(data)?.own;
+        let new = merge_keys(kept, configured, data, given)?.keep(data)?.own;
         if new != *secrecy {
             tracing::info!(
                 encryption = key_text::policy(new.policy()),

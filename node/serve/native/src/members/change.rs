@@ -112,7 +112,7 @@ pub async fn event(call: &Call<'_>) -> Outcome {
     let payload = payload(event.payload, event.payload_base64)?;
     let body = EventBody::new(name, payload, event.coalesce)
         .map_err(|error| bad(format!("cannot send the event: {error}"), ""))?;
-    let told = call.gossip.tell(body).await;
+    let told = call.gossip.publish_event(body).await;
     told.map_err(|error| ended(&error))?;
     Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
 }

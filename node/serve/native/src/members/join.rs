@@ -51,14 +51,18 @@ pub async fn join(call: &Call<'_>) -> Outcome {
             Ok(Err(RecvError::Closed)) | Err(_) => break,
         }
     }
-    let picture = call.gossip.picture().await.map_err(|error| ended(&error))?;
+    let local_status = call
+        .gossip
+        .local_status()
+        .await
+        .map_err(|error| ended(&error))?;
     let document = JoinResult {
         contacted: seeds.len() - silent.len(),
         silent: silent
             .iter()
             .map(|(at, _)| addresses[*at].clone())
             .collect(),
-        name_taken_by: picture.name_holder.map(|id| id.to_string()),
+        name_taken_by: local_status.name_holder.map(|id| id.to_string()),
     };
     Ok(reply::json(StatusCode::OK, &document))
 }

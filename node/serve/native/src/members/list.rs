@@ -151,7 +151,7 @@ pub async fn distance(call: &Call<'_>) -> Outcome {
             Some(name) => find(&members, &name)?,
             None => {
                 call.gossip
-                    .picture()
+                    .local_status()
                     .await
                     .map_err(|error| ended(&error))?
                     .me
@@ -180,22 +180,26 @@ pub async fn distance(call: &Call<'_>) -> Outcome {
 
 /// This node, and how its gossip is.
 pub async fn own(call: &Call<'_>) -> Outcome {
-    let picture = call.gossip.picture().await.map_err(|error| ended(&error))?;
+    let local_status = call
+        .gossip
+        .local_status()
+        .await
+        .map_err(|error| ended(&error))?;
     let mut counts = BTreeMap::new();
     for member in call.gossip.members().iter() {
         *counts
             .entry(member.status.as_str().to_owned())
             .or_insert(0_u64) += 1;
     }
-    let ((news, broadcasts), (asked, open)) = (picture.queued, picture.queries);
+    let ((news, broadcasts), (asked, open)) = (local_status.queued, local_status.queries);
     let document = LocalMember {
-        member: row(&picture.me),
+        member: row(&local_status.me),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         members: counts,
-        joined: picture.joined,
-        name_taken_by: picture.name_holder.map(|id| id.to_string()),
-        event_time: picture.clocks.event.0,
-        query_time: picture.clocks.query.0,
+        joined: local_status.joined,
+        name_taken_by: local_status.name_holder.map(|id| id.to_string()),
+        event_time: local_status.clocks.event.0,
+        query_time: local_status.clocks.query.0,
         queued: GossipQueues { news, broadcasts },
         queries: OpenQueries { asked, open },
     };

@@ -99,7 +99,7 @@ async fn gather(
     }
     while !waited.is_empty() {
         match replies.recv().await {
-            Some(gossip::Returned::Reply(reply)) => {
+            Some(gossip::QueryUpdate::Reply(reply)) => {
                 let is_answer = reply.answer.is_some();
                 waited.remove(&(reply.node, is_answer));
                 match is_answer {
@@ -107,7 +107,7 @@ async fn gather(
                     false => gathered.acks.push(reply),
                 }
             }
-            Some(gossip::Returned::End(end)) => {
+            Some(gossip::QueryUpdate::End(end)) => {
                 gathered.end = Some(end);
                 break;
             }

@@ -6,7 +6,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 use shoal_api::member::{MemberEvent, MemberStatus};
 use shoal_auth::authorize::{Action, Caller, List, Object};
-use shoal_gossip_shell::gossip::Happening;
+use shoal_gossip_shell::gossip::Notification;
 use shoal_host::telemetry::log::LogFilter;
 use shoal_host::telemetry::log::tail::{self, Followed};
 use shoal_http::query::query;
@@ -40,7 +40,7 @@ pub fn stream(call: &Call<'_>) -> Outcome {
     let wanted = query(call.query, "type").unwrap_or_default();
     let wanted: Vec<String> = wanted.split(',').map(str::to_owned).collect();
     let mut source = Source {
-        happenings: call.gossip.happenings(),
+        notifications: call.gossip.notifications(),
         wanted,
         log: tail::follow(&filter),
     };
@@ -79,7 +79,7 @@ pub fn log_filter(api: &Api, caller: &Caller, filter: &str) -> Result<LogFilter,
 
 /// Where one client's events come from.
 struct Source {
-    happenings: broadcast::Receiver<Happening>,
+    notifications: broadcast::Receiver<Notification>,
     /// Types of what happens, or how they begin.
     wanted: Vec<String>,
     log: tail::Follower,
@@ -112,9 +112,9 @@ impl Source {
         loop {
             tokio::select! {
                 biased;
-                happening = self.happenings.recv() => match happening {
-                    Ok(happening) if !wants(&self.wanted, word(&happening)) => {}
-                    Ok(happening) => return Some(event(word(&happening), &document(&happening))),
+                notification = self.notifications.recv() => match notification {
+                    Ok(notification) if !wants(&self.wanted, word(&notification)) => {}
+                    Ok(notification) => return Some(event(word(&notification), &document(&notification))),
                     Err(RecvError::Lagged(count)) => {
                         follower.gap();
                         return Some(missed(count, "events"));
@@ -162,9 +162,9 @@ fn event(kind: &str, document: &impl Serialize) -> String {
 }
 
 /// Serf's word for what happens.
-pub fn word(happening: &Happening) -> &'static str {
-    match happening {
-        Happening::Member(event) => match event {
+pub fn word(notification: &Notification) -> &'static str {
+    match notification {
+        Notification::Member(event) => match event {
             MemberEvent::Joined(_) => "member-join",
             MemberEvent::StatusChanged(member) => match member.status {
                 MemberStatus::Alive => "member-alive",
@@ -176,21 +176,21 @@ pub fn word(happening: &Happening) -> &'static str {
             MemberEvent::Updated(_) => "member-update",
             MemberEvent::Reaped(_) => "member-reap",
         },
-        Happening::Event(_) => "user",
-        Happening::Query(_) => "query",
+        Notification::Event(_) => "user",
+        Notification::Query(_) => "query",
     }
 }
 
-fn document(happening: &Happening) -> GossipEvent {
-    let details = match happening {
-        Happening::Member(event) => member_details(event),
-        Happening::Event(event) => GossipDetails::User {
+fn document(notification: &Notification) -> GossipEvent {
+    let details = match notification {
+        Notification::Member(event) => member_details(event),
+        Notification::Event(event) => GossipDetails::User {
             name: event.name.as_str().to_owned(),
             ltime: event.ltime.0,
             coalesce: event.coalesce,
             payload: describe_payload(&event.payload),
         },
-        Happening::Query(query) => GossipDetails::Query {
+        Notification::Query(query) => GossipDetails::Query {
             name: query.name.as_str().to_owned(),
             ltime: query.key.ltime.0,
             from: query.from.to_string(),

@@ -104,7 +104,7 @@ pub async fn serve(gossip: Gossip, scope: Scope, label: Label, mut rng: Prng) {
         match open(&scope) {
             Ok(socket) => {
                 info!(interface, "discovering nodes with mDNS");
-                let life = Life {
+                let discovery = Discovery {
                     gossip: &gossip,
                     socket,
                     scope: &scope,
@@ -113,7 +113,7 @@ pub async fn serve(gossip: Gossip, scope: Scope, label: Label, mut rng: Prng) {
                     challenged: BTreeMap::new(),
                 };
                 tokio::select! {
-                    error = life.live() => warn!(interface, %error, "mDNS discovery was interrupted"),
+                    error = discovery.run() => warn!(interface, %error, "mDNS discovery was interrupted"),
                     () = gossip.over() => return,
                 }
                 said = false;
@@ -157,7 +157,7 @@ fn open(scope: &Scope) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-struct Life<'a> {
+struct Discovery<'a> {
     gossip: &'a Gossip,
     socket: UdpSocket,
     scope: &'a Scope,
@@ -167,21 +167,21 @@ struct Life<'a> {
     challenged: BTreeMap<SocketAddr, Instant>,
 }
 
-impl Life<'_> {
-    async fn live(mut self) -> io::Error {
+impl Discovery<'_> {
+    async fn run(mut self) -> io::Error {
         let mut buffer = vec![0; limits::MDNS_BYTES];
-        let mut pause = limits::MDNS_ASK;
+        let mut pause = limits::MDNS_QUERY;
         let mut ask = Instant::now();
         let mut tell: Option<Instant> = Some(ask);
         let mut told: Option<Instant> = None;
         loop {
-            let telling = tell.unwrap_or(ask + limits::MDNS_ASK_SELDOM);
+            let telling = tell.unwrap_or(ask + limits::MDNS_QUERY_MAX);
             let outcome = tokio::select! {
                 received = self.socket.recv_from(&mut buffer) => match received {
-                    Ok((length, from)) => match self.hear(from.ip(), &buffer[..length]) {
+                    Ok((length, from)) => match self.receive(from.ip(), &buffer[..length]) {
                         true => {
                             // Not at once, as many may answer; and not often, whoever asks.
-                            let earliest = told.map_or(Instant::now(), |at| at + limits::MDNS_TELL);
+                            let earliest = told.map_or(Instant::now(), |at| at + limits::MDNS_RESPONSE);
                             let wait = Duration::from_millis(20 + self.rng.below(100));
                             let at = (Instant::now() + wait).max(earliest);
                             tell = Some(tell.map_or(at, |due| due.min(at)));
@@ -192,9 +192,9 @@ impl Life<'_> {
                     Err(error) => Err(error),
                 },
                 () = sleep_until(ask) => {
-                    pause = match matches!(self.scope, Scope::Cluster(_)) && self.has_company() {
-                        true => limits::MDNS_ASK_SELDOM,
-                        false => (pause * 2).min(limits::MDNS_ASK_SELDOM),
+                    pause = match matches!(self.scope, Scope::Cluster(_)) && self.knows_live_peer() {
+                        true => limits::MDNS_QUERY_MAX,
+                        false => (pause * 2).min(limits::MDNS_QUERY_MAX),
                     };
                     ask = Instant::now() + pause;
                     self.send(&records::question()).await
@@ -226,7 +226,7 @@ impl Life<'_> {
         }
     }
 
-    fn has_company(&self) -> bool {
+    fn knows_live_peer(&self) -> bool {
         let me = self.gossip.me().id;
         let members = self.gossip.members();
         let alive = |member: &Member| member.status == MemberStatus::Alive && member.id != me;
@@ -234,7 +234,7 @@ impl Life<'_> {
     }
 
     /// Takes what was heard; true if somebody asks.
-    fn hear(&mut self, from: IpAddr, bytes: &[u8]) -> bool {
+    fn receive(&mut self, from: IpAddr, bytes: &[u8]) -> bool {
         let instances = match records::read(bytes) {
             Some(Heard::Question) => return true,
             Some(Heard::Answer(instances)) => instances,
@@ -312,7 +312,7 @@ mod tests {
         let nodes = [1, 2, 3].map(|number| start_node(number, 1).0);
         let [own, neighbour, other] = nodes.each_ref().map(|it| &it.gossip);
         let (mut seeds, local) = (own.answers(), Ipv4Addr::LOCALHOST);
-        let mut life = Life {
+        let mut discovery = Discovery {
             gossip: own,
             socket: UdpSocket::bind((local, 0)).await.unwrap(),
             scope: &Scope::Site(local, watch::channel(vec![NodeId(2)]).1),
@@ -322,7 +322,7 @@ mod tests {
         };
         let mut announce = |from: Ipv4Addr, node, address| {
             let (id, cluster) = (name(NodeId(node)), "driver".to_owned());
-            life.hear(
+            discovery.receive(
                 from.into(),
                 &records::answer(&Instance {
                     id,
@@ -330,7 +330,7 @@ mod tests {
                     address,
                 }),
             );
-            life.challenged.len()
+            discovery.challenged.len()
         };
         tokio::time::pause();
         let (right, wrong) = (neighbour.me().gossip, other.me().gossip);
@@ -346,7 +346,7 @@ mod tests {
         let joined = async {
             loop {
                 announce(local, 2, right);
-                if let Ok(seed) = timeout(limits::MDNS_TELL, seeds.recv()).await {
+                if let Ok(seed) = timeout(limits::MDNS_RESPONSE, seeds.recv()).await {
                     return seed.unwrap();
                 }
             }
