@@ -15,15 +15,15 @@ use crate::snapshot;
 /// # Errors
 /// [`DamageError`] if the log must not be continued, or the kernel refuses; then what was there is
 /// still what a restart finds.
-pub fn append(folder: &Path, batch: &Batch) -> Result<(), DamageError> {
-    let io = |error| DamageError::io("write", folder, error);
-    crate::create_private_directory(folder).map_err(io)?;
-    let found = read(folder)?;
-    cut(folder, &found.position).map_err(io)?;
+pub fn append(directory: &Path, batch: &Batch) -> Result<(), DamageError> {
+    let io = |error| DamageError::io("write", directory, error);
+    crate::create_private_directory(directory).map_err(io)?;
+    let found = read(directory)?;
+    cut(directory, &found.position).map_err(io)?;
     if let Some(taken) = &batch.snapshot {
-        snapshot::save(&System, folder, taken).map_err(io)?;
+        snapshot::save(&System, directory, taken).map_err(io)?;
     }
-    let mut log = Log::open(folder, found.position).map_err(io)?;
+    let mut log = Log::open(directory, found.position).map_err(io)?;
     log.write(&System, &[batch]).map_err(io)?;
     log.sync(&System).map_err(io)?;
     log.mark(&System);
@@ -58,11 +58,11 @@ mod tests {
 
     #[test]
     fn what_is_appended_follows_what_was_there() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path().join("master");
-        append(&folder, &batch(1)).unwrap();
-        append(&folder, &batch(2)).unwrap();
-        let recovered = recover(&folder).unwrap().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path().join("master");
+        append(&directory, &batch(1)).unwrap();
+        append(&directory, &batch(2)).unwrap();
+        let recovered = recover(&directory).unwrap().unwrap();
         assert_eq!(recovered.entries.len(), 2);
         assert_eq!(recovered.hard_state.term, Term(2));
     }

@@ -249,7 +249,7 @@ impl DataDirectory {
     ///
     /// # Errors
     /// The folder is there and not empty, or whatever `fill` says.
-    pub fn found<E: From<DirectoryError>>(
+    pub fn bootstrap<E: From<DirectoryError>>(
         folder: &Path,
         minted: Minted,
         cluster: ClusterId,
@@ -520,13 +520,13 @@ pub(crate) fn text(identity: &Identity) -> String {
         level,
     } = identity;
     let cluster = cluster.map_or_else(|| "none".to_owned(), |cluster| cluster.to_string());
-    sealed(&format!(
+    with_checksum(&format!(
         "format {level}\nnode {node}\nraft {raft}\ngeneration {generation}\ncluster {cluster}\n"
     ))
 }
 
 /// The lines of an identity with their check.
-pub(crate) fn sealed(body: &str) -> String {
+pub(crate) fn with_checksum(body: &str) -> String {
     format!("{body}check {:08x}\n", crc32fast::hash(body.as_bytes()))
 }
 
@@ -593,7 +593,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_stays_and_lives_rise() {
+    fn the_identity_persists_and_the_generation_rises() {
         let folder = tempfile::tempdir().unwrap();
         let mut first = DataDirectory::open(folder.path(), mint).unwrap();
         assert_eq!(first.identity().generation, Generation(1));
@@ -667,12 +667,12 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_cannot_be_filled_is_left_as_it_was() {
+    fn a_failed_bootstrap_leaves_the_directory_unchanged() {
         let there = tempfile::tempdir().unwrap();
         let new = there.path().join("new");
         for folder in [&*new, there.path()] {
             let fill = |_: &DataDirectory| Err(DirectoryError::NotEmpty(PathBuf::new()));
-            DataDirectory::found(folder, mint().unwrap(), ClusterId(1), fill).unwrap_err();
+            DataDirectory::bootstrap(folder, mint().unwrap(), ClusterId(1), fill).unwrap_err();
             assert_eq!(std::fs::read_dir(there.path()).unwrap().count(), 0);
         }
     }

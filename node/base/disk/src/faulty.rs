@@ -18,7 +18,7 @@ use crate::file::{Io, System};
 
 /// What is wrong with a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Supply {
+pub struct FaultPlan {
     /// Writes and syncs until the power fails; it fails at the last of them.
     pub left: u64,
     /// Of each thousand writes, how many find no room. At most 1 000.
@@ -27,24 +27,24 @@ pub struct Supply {
     pub broken: u16,
 }
 
-impl Supply {
+impl FaultPlan {
     /// Nothing.
-    pub const GOOD: Supply = Supply {
+    pub const GOOD: FaultPlan = FaultPlan {
         left: u64::MAX,
         full: 0,
         broken: 0,
     };
     /// There is no room now and then.
-    pub const FULL_AT_TIMES: Supply = Supply {
+    pub const FULL_AT_TIMES: FaultPlan = FaultPlan {
         full: 150,
-        ..Supply::GOOD
+        ..FaultPlan::GOOD
     };
 
     /// The power fails after so many writes and syncs, at least one.
-    pub const fn fails_after(left: u64) -> Supply {
-        Supply {
+    pub const fn fails_after(left: u64) -> FaultPlan {
+        FaultPlan {
             left,
-            ..Supply::GOOD
+            ..FaultPlan::GOOD
         }
     }
 }
@@ -61,7 +61,7 @@ struct Unsynced {
 #[derive(Debug)]
 struct State {
     rng: Prng,
-    supply: Supply,
+    plan: FaultPlan,
     unsynced: Vec<Unsynced>,
 }
 
@@ -106,11 +106,11 @@ impl State {
 
     /// One more operation; an error if the power fails at it.
     fn spend(&mut self) -> io::Result<()> {
-        if self.supply.left == 0 {
+        if self.plan.left == 0 {
             return Err(off());
         }
-        self.supply.left -= 1;
-        if self.supply.left == 0 {
+        self.plan.left -= 1;
+        if self.plan.left == 0 {
             Err(off())
         } else {
             Ok(())
@@ -124,10 +124,10 @@ impl State {
 
 impl Faulty {
     /// A disk with that much wrong.
-    pub fn new(rng: Prng, supply: Supply) -> Faulty {
+    pub fn new(rng: Prng, plan: FaultPlan) -> Faulty {
         Faulty(Mutex::new(State {
             rng,
-            supply,
+            plan,
             unsynced: Vec::new(),
         }))
     }
@@ -137,10 +137,10 @@ impl Faulty {
     }
 
     /// The power has failed: what the files of a folder hold is decided.
-    pub fn cut(&self, folder: &Path) {
+    pub fn cut(&self, directory: &Path) {
         let mut state = self.state();
         let State { rng, unsynced, .. } = &mut *state;
-        let files: BTreeMap<u64, PathBuf> = std::fs::read_dir(folder)
+        let files: BTreeMap<u64, PathBuf> = std::fs::read_dir(directory)
             .expect("the folder can be listed")
             .map(|entry| entry.expect("the folder can be listed"))
             .filter_map(|entry| Some((entry.metadata().ok()?.ino(), entry.path())))
@@ -179,7 +179,7 @@ impl Io for Faulty {
     fn allocate(&self, file: &File, bytes: u64) -> io::Result<()> {
         let mut state = self.state();
         state.spend()?;
-        let full = state.supply.full;
+        let full = state.plan.full;
         if state.chance(full) {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -188,10 +188,10 @@ impl Io for Faulty {
 
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.state();
-        if state.supply.left == 0 {
+        if state.plan.left == 0 {
             return Err(off());
         }
-        let full = state.supply.full;
+        let full = state.plan.full;
         let ends = state.spend().is_err();
         if ends || state.chance(full) {
             let short = state.rng.below(bytes.len() as u64 + 1) as usize;
@@ -209,7 +209,7 @@ impl Io for Faulty {
     fn sync(&self, file: &File) -> io::Result<()> {
         let mut state = self.state();
         state.spend()?;
-        let broken = state.supply.broken;
+        let broken = state.plan.broken;
         if state.chance(broken) {
             return Err(io::Error::other("the disk does not answer"));
         }

@@ -21,12 +21,12 @@ use shoal_backup::{Backup, BackupBytes, BackupHeader};
 pub fn segment(input: &[u8]) -> bool {
     let raw = one_segment(&Bytes::copy_from_slice(input));
     let mut sealed = input.to_vec();
-    seal_records(&mut sealed);
+    fix_record_checksums(&mut sealed);
     one_segment(&sealed.into()) || raw
 }
 
 /// Gives every record from the start on the checksum that fits it.
-fn seal_records(bytes: &mut [u8]) {
+fn fix_record_checksums(bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(record) = bytes.get_mut(at..)
         && record.len() >= HEAD
@@ -116,7 +116,7 @@ pub fn segments() -> Vec<Vec<u8>> {
 pub fn snapshot(input: &[u8]) -> bool {
     let raw = one_snapshot(&Bytes::copy_from_slice(input));
     let mut sealed = input.to_vec();
-    seal_frames(&mut sealed, snapshot::MAGIC.len());
+    fix_frame_checksums(&mut sealed, snapshot::MAGIC.len());
     one_snapshot(&sealed.into()) || raw
 }
 
@@ -141,7 +141,7 @@ fn one_snapshot(bytes: &Bytes) -> bool {
 pub fn backup(input: &[u8]) -> bool {
     let raw = one_backup(input);
     let mut sealed = input.to_vec();
-    seal_frames(&mut sealed, shoal_backup::MAGIC.len() + 4);
+    fix_frame_checksums(&mut sealed, shoal_backup::MAGIC.len() + 4);
     one_backup(&sealed) || raw
 }
 
@@ -165,7 +165,7 @@ fn one_backup(bytes: &[u8]) -> bool {
 }
 
 /// Gives every frame from there on the checksum that fits it.
-fn seal_frames(bytes: &mut [u8], from: usize) {
+fn fix_frame_checksums(bytes: &mut [u8], from: usize) {
     let mut at = from;
     while let Some(frame) = bytes.get_mut(at..)
         && frame.len() >= 8
@@ -228,7 +228,7 @@ pub fn backups() -> Vec<Vec<u8>> {
 pub fn identity(text: &str) -> bool {
     let raw = one_identity(text);
     let body = text.rsplit_once("check ").map_or(text, |(body, _)| body);
-    one_identity(&directory::sealed(body)) || raw
+    one_identity(&directory::with_checksum(body)) || raw
 }
 
 fn one_identity(text: &str) -> bool {

@@ -15,7 +15,7 @@ use shoal_quorum::{HardState, LogEntry, Membership};
 use crate::directory::{self, DirectoryError, Identity};
 use crate::log;
 use crate::record::Record;
-use crate::recovery::{later, mark, used_length};
+use crate::recovery::{durable_after_gap, mark, used_length};
 use crate::snapshot::{self, Head};
 use shoal_backup::frames::{FrameError, Frames};
 
@@ -180,7 +180,7 @@ pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
         Ending::Damaged { offset, why }
     } else if used_length(&rest) == 0 {
         Ending::Whole(offset)
-    } else if later(&rest) >= missing {
+    } else if durable_after_gap(&rest) >= missing {
         let why = "a record is missing that a later record lists as durable";
         Ending::Damaged { offset, why }
     } else {

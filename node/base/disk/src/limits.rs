@@ -16,7 +16,7 @@ pub const UNCACHE_BYTES: u64 = 1 << 20;
 pub const SNAPSHOT_SYNC_BYTES: u64 = 2 << 20;
 /// How long the log is idle before its durability marker is written. Ours: longer than the gap between entries of a quiet
 /// cluster, and shorter than the kernel's writeback delay of 30 seconds.
-pub const MARK_REST: std::time::Duration = std::time::Duration::from_secs(15);
+pub const MARK_IDLE: std::time::Duration = std::time::Duration::from_secs(15);
 /// Records after which the durability marker is written even if the log is busy. Ours: it costs one page write.
 pub const MARK_RECORDS: u64 = 256;
 /// The pause before a write to a full disk is retried. Ours.

@@ -21,12 +21,12 @@ use crate::{create_private, sync_folder};
 pub(crate) const PREFIX: &str = "log-";
 const MARK: &str = "mark";
 
-pub(crate) fn segment_path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{PREFIX}{number:016x}"))
+pub(crate) fn segment_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{PREFIX}{number:016x}"))
 }
 
-pub(crate) fn mark_path(folder: &Path) -> PathBuf {
-    folder.join(MARK)
+pub(crate) fn mark_path(directory: &Path) -> PathBuf {
+    directory.join(MARK)
 }
 
 /// The content of a mark: a sequence and its checksum.
@@ -62,7 +62,7 @@ pub(crate) struct Position {
 /// - `synced` never exceeds what a sync has returned for, and `marked` never exceeds `synced`.
 #[derive(Debug)]
 pub(crate) struct Log {
-    folder: PathBuf,
+    directory: PathBuf,
     file: Option<File>,
     mark: File,
     number: u64,
@@ -80,14 +80,14 @@ pub(crate) struct Log {
 
 impl Log {
     /// Opens the log for writing where recovery found its end.
-    pub(crate) fn open(folder: &Path, position: Position) -> io::Result<Log> {
+    pub(crate) fn open(directory: &Path, position: Position) -> io::Result<Log> {
         let mark = OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(false)
-            .open(mark_path(folder))?;
+            .open(mark_path(directory))?;
         let mut log = Log {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             file: None,
             mark,
             number: 0,
@@ -101,7 +101,7 @@ impl Log {
             scratch: Vec::new(),
         };
         if let Some((number, end)) = log.position.current {
-            let path = segment_path(folder, number);
+            let path = segment_path(directory, number);
             let file = OpenOptions::new().write(true).open(path)?;
             log.size = file.metadata()?.len();
             (log.file, log.number, log.offset) = (Some(file), number, end);
@@ -162,7 +162,7 @@ impl Log {
             io.sync(file).map_err(io::Error::other)?;
         }
         let number = self.number + 1;
-        let path = segment_path(&self.folder, number);
+        let path = segment_path(&self.directory, number);
         let temporary = path.with_extension("tmp");
         let file = create_private(&temporary)?;
         let mut head = Vec::new();
@@ -179,7 +179,7 @@ impl Log {
         io.write(&file, &head, 0)?;
         io.sync(&file)?;
         std::fs::rename(&temporary, &path)?;
-        sync_folder(&self.folder)?;
+        sync_folder(&self.directory)?;
         if self.file.is_some() {
             let sealed = Sealed {
                 number: self.number,
@@ -224,7 +224,7 @@ impl Log {
             if oldest.last > through {
                 return Ok(());
             }
-            std::fs::remove_file(segment_path(&self.folder, oldest.number))?;
+            std::fs::remove_file(segment_path(&self.directory, oldest.number))?;
             self.position.sealed.pop_front();
         }
         Ok(())

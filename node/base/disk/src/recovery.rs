@@ -72,8 +72,8 @@ pub(crate) struct Found {
 ///
 /// # Errors
 /// [`DamageError`] names file and place.
-pub fn recover(folder: &Path) -> Result<Option<Recovered>, DamageError> {
-    Ok(read(folder)?.recovered)
+pub fn recover(directory: &Path) -> Result<Option<Recovered>, DamageError> {
+    Ok(read(directory)?.recovered)
 }
 
 /// What the records so far add up to.
@@ -108,15 +108,15 @@ impl Replay {
 }
 
 /// Reads everything and cuts a torn tail in memory; [`cut`] does so on disk.
-pub(crate) fn read(folder: &Path) -> Result<Found, DamageError> {
-    if !folder.exists() {
+pub(crate) fn read(directory: &Path) -> Result<Found, DamageError> {
+    if !directory.exists() {
         return Ok(Found::default());
     }
-    let snapshot = snapshot::load(folder)?;
-    let durable = mark(folder);
-    let numbers = segments(folder).map_err(|error| DamageError::io("list", folder, error))?;
-    if numbers.is_empty() && has_synced(folder) {
-        return Err(DamageError::Missing(folder.join(format!("{PREFIX}*"))));
+    let snapshot = snapshot::load(directory)?;
+    let durable = mark(directory);
+    let numbers = segments(directory).map_err(|error| DamageError::io("list", directory, error))?;
+    if numbers.is_empty() && has_synced(directory) {
+        return Err(DamageError::Missing(directory.join(format!("{PREFIX}*"))));
     }
     let mut replay = Replay::default();
     let mut sealed = VecDeque::new();
@@ -125,12 +125,12 @@ pub(crate) fn read(folder: &Path) -> Result<Found, DamageError> {
     for (at, number) in numbers.iter().enumerate() {
         if at > 0 && numbers[at - 1] + 1 != *number {
             return Err(DamageError::Missing(segment_path(
-                folder,
+                directory,
                 numbers[at - 1] + 1,
             )));
         }
         let is_last = at + 1 == numbers.len();
-        let path = segment_path(folder, *number);
+        let path = segment_path(directory, *number);
         let end = segment(&path, is_last, durable, &mut sequence, &mut replay)?;
         if is_last {
             current = Some((*number, end));
@@ -213,7 +213,7 @@ pub(crate) fn scan(
     let empty = used_length(&rest) == 0;
     let damaged = match is_last {
         // What was written and not synced may be there in part, in any order; what was is missed.
-        true => durable >= missing || (!empty && later(&rest) >= missing),
+        true => durable >= missing || (!empty && durable_after_gap(&rest) >= missing),
         false => !empty,
     };
     // A segment has its name only once its first record is durable.
@@ -231,7 +231,7 @@ pub(crate) fn used_length(bytes: &[u8]) -> usize {
 }
 
 /// The highest sequence that any whole record after a gap says to be durable.
-pub(crate) fn later(rest: &Bytes) -> u64 {
+pub(crate) fn durable_after_gap(rest: &Bytes) -> u64 {
     let (mut durable, mut at, used) = (0, 1, used_length(rest));
     while at < used && at + HEAD <= rest.len() {
         match Record::decode(&rest.slice(at..)) {
@@ -246,8 +246,8 @@ pub(crate) fn later(rest: &Bytes) -> u64 {
 }
 
 /// The last sequence that the mark beside the log calls durable, 0 without one.
-pub(crate) fn mark(folder: &Path) -> u64 {
-    let bytes = std::fs::read(mark_path(folder)).unwrap_or_default();
+pub(crate) fn mark(directory: &Path) -> u64 {
+    let bytes = std::fs::read(mark_path(directory)).unwrap_or_default();
     let sequence = bytes.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
     // Releases up to 0.2 write no checksum. Without a mark the last record cannot be missed; with a wrong one a log
     // would be refused in vain.
@@ -258,14 +258,14 @@ pub(crate) fn mark(folder: &Path) -> u64 {
 }
 
 /// Whether the mark shows that a record was ever durable.
-pub(crate) fn has_synced(folder: &Path) -> bool {
-    std::fs::read(mark_path(folder)).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0))
+pub(crate) fn has_synced(directory: &Path) -> bool {
+    std::fs::read(mark_path(directory)).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0))
 }
 
 /// The numbers of the segments, in order.
-pub(crate) fn segments(folder: &Path) -> io::Result<Vec<u64>> {
+pub(crate) fn segments(directory: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let name = entry?.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
         if let Some(Ok(number)) = number.map(|number| u64::from_str_radix(number, 16)) {
@@ -277,15 +277,15 @@ pub(crate) fn segments(folder: &Path) -> io::Result<Vec<u64>> {
 }
 
 /// Removes what a crash left behind: unfinished files, and the torn tail, which is zeros again.
-pub(crate) fn cut(folder: &Path, position: &Position) -> io::Result<()> {
-    snapshot::sweep(folder)?;
+pub(crate) fn cut(directory: &Path, position: &Position) -> io::Result<()> {
+    snapshot::sweep(directory)?;
     let Some((number, end)) = position.current else {
         return Ok(());
     };
     let file = OpenOptions::new()
         .read(true)
         .write(true)
-        .open(segment_path(folder, number))?;
+        .open(segment_path(directory, number))?;
     let size = file.metadata()?.len();
     let zeros = vec![0; 1 << 20];
     let mut at = end;
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn an_intact_record_that_cannot_be_decoded_is_not_cut() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let record = |sequence| {
             let mut bytes = Vec::new();
             Record {
@@ -324,17 +324,17 @@ mod tests {
         };
         let (first, mut unknown) = (record(0), record(1));
         unknown[HEAD] = 9;
-        let path = segment_path(folder.path(), 1);
+        let path = segment_path(directory.path(), 1);
         std::fs::write(&path, [&first[..], &unknown].concat()).unwrap();
         assert!(
-            recover(folder.path()).is_ok(),
+            recover(directory.path()).is_ok(),
             "a wrong checksum is a torn tail"
         );
 
         let check = crc32fast::hash(&unknown[12..]);
         unknown[8..12].copy_from_slice(&check.to_le_bytes());
         std::fs::write(&path, [&first[..], &unknown].concat()).unwrap();
-        let error = recover(folder.path()).unwrap_err();
+        let error = recover(directory.path()).unwrap_err();
         assert!(matches!(error, DamageError::Newer { .. }), "{error}");
     }
 }

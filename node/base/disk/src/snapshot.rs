@@ -30,21 +30,21 @@ pub(crate) struct Head {
     pub(crate) membership: Membership,
 }
 
-fn path(folder: &Path, index: Index) -> PathBuf {
-    folder.join(format!("{PREFIX}{:016x}", index.0))
+fn path(directory: &Path, index: Index) -> PathBuf {
+    directory.join(format!("{PREFIX}{:016x}", index.0))
 }
 
 /// Writes a snapshot durably, then removes the older ones. One that a newer one overtook is not
 /// written. Only one may be written at a time: they share the removal of the older ones.
-pub(crate) fn save(io: &dyn Io, folder: &Path, snapshot: &Snapshot) -> io::Result<()> {
-    if list(folder)?
+pub(crate) fn save(io: &dyn Io, directory: &Path, snapshot: &Snapshot) -> io::Result<()> {
+    if list(directory)?
         .last()
         .is_some_and(|(newest, _)| *newest > snapshot.index)
     {
         return Ok(());
     }
     let (index, term) = (snapshot.index, snapshot.term);
-    let mut file = SnapshotFile::create(io, folder, index, term, &snapshot.membership)?;
+    let mut file = SnapshotFile::create(io, directory, index, term, &snapshot.membership)?;
     for chunk in snapshot.chunks.iter() {
         file.chunk(chunk)?;
     }
@@ -55,7 +55,7 @@ pub(crate) fn save(io: &dyn Io, folder: &Path, snapshot: &Snapshot) -> io::Resul
 #[derive(Debug)]
 pub struct SnapshotFile<'a> {
     io: &'a dyn Io,
-    folder: &'a Path,
+    directory: &'a Path,
     index: Index,
     file: File,
     offset: u64,
@@ -70,7 +70,7 @@ impl<'a> SnapshotFile<'a> {
     /// The kernel refuses.
     pub fn create(
         io: &'a dyn Io,
-        folder: &'a Path,
+        directory: &'a Path,
         index: Index,
         term: Term,
         membership: &Membership,
@@ -83,9 +83,9 @@ impl<'a> SnapshotFile<'a> {
         let head = postcard::to_allocvec(&head).map_err(io::Error::other)?;
         let mut file = SnapshotFile {
             io,
-            folder,
+            directory,
             index,
-            file: create_private(&path(folder, index).with_extension("tmp"))?,
+            file: create_private(&path(directory, index).with_extension("tmp"))?,
             offset: 0,
             synced: 0,
             chunks: 0,
@@ -117,10 +117,10 @@ impl<'a> SnapshotFile<'a> {
     pub fn finish(mut self) -> io::Result<()> {
         self.put(&frames::end(self.chunks))?;
         self.io.sync(&self.file)?;
-        let target = path(self.folder, self.index);
+        let target = path(self.directory, self.index);
         std::fs::rename(target.with_extension("tmp"), &target)?;
-        sync_folder(self.folder)?;
-        for (index, older) in list(self.folder)? {
+        sync_folder(self.directory)?;
+        for (index, older) in list(self.directory)? {
             if index < self.index {
                 std::fs::remove_file(older)?;
             }
@@ -141,9 +141,9 @@ impl<'a> SnapshotFile<'a> {
 }
 
 /// All snapshots, oldest first. What a crash left unfinished is removed.
-pub(crate) fn list(folder: &Path) -> io::Result<Vec<(Index, PathBuf)>> {
+pub(crate) fn list(directory: &Path) -> io::Result<Vec<(Index, PathBuf)>> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         let name = path
             .file_name()
@@ -161,8 +161,8 @@ pub(crate) fn list(folder: &Path) -> io::Result<Vec<(Index, PathBuf)>> {
 }
 
 /// Removes what a crash left unfinished.
-pub(crate) fn sweep(folder: &Path) -> io::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+pub(crate) fn sweep(directory: &Path) -> io::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "tmp") {
             std::fs::remove_file(path)?;
@@ -172,8 +172,8 @@ pub(crate) fn sweep(folder: &Path) -> io::Result<()> {
 }
 
 /// The newest snapshot.
-pub(crate) fn load(folder: &Path) -> Result<Option<Snapshot>, DamageError> {
-    let listed = list(folder).map_err(|error| DamageError::io("list", folder, error))?;
+pub(crate) fn load(directory: &Path) -> Result<Option<Snapshot>, DamageError> {
+    let listed = list(directory).map_err(|error| DamageError::io("list", directory, error))?;
     let Some((_, path)) = listed.last() else {
         return Ok(None);
     };
@@ -254,28 +254,28 @@ mod tests {
 
     #[test]
     fn the_newest_is_found_and_the_older_are_gone() {
-        let folder = tempfile::tempdir().unwrap();
-        assert_eq!(load(folder.path()).unwrap(), None);
-        save(&System, folder.path(), &sample(3)).unwrap();
-        save(&System, folder.path(), &sample(9)).unwrap();
-        assert_eq!(load(folder.path()).unwrap(), Some(sample(9)));
-        assert_eq!(list(folder.path()).unwrap().len(), 1);
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(load(directory.path()).unwrap(), None);
+        save(&System, directory.path(), &sample(3)).unwrap();
+        save(&System, directory.path(), &sample(9)).unwrap();
+        assert_eq!(load(directory.path()).unwrap(), Some(sample(9)));
+        assert_eq!(list(directory.path()).unwrap().len(), 1);
     }
 
     #[test]
     fn one_that_was_overtaken_is_not_written() {
-        let folder = tempfile::tempdir().unwrap();
-        save(&System, folder.path(), &sample(9)).unwrap();
-        save(&System, folder.path(), &sample(3)).unwrap();
-        assert_eq!(load(folder.path()).unwrap(), Some(sample(9)));
-        assert_eq!(list(folder.path()).unwrap().len(), 1);
+        let directory = tempfile::tempdir().unwrap();
+        save(&System, directory.path(), &sample(9)).unwrap();
+        save(&System, directory.path(), &sample(3)).unwrap();
+        assert_eq!(load(directory.path()).unwrap(), Some(sample(9)));
+        assert_eq!(list(directory.path()).unwrap().len(), 1);
     }
 
     #[test]
     fn every_flipped_bit_and_every_cut_is_found() {
-        let folder = tempfile::tempdir().unwrap();
-        save(&System, folder.path(), &sample(3)).unwrap();
-        let good = std::fs::read(path(folder.path(), Index(3))).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        save(&System, directory.path(), &sample(3)).unwrap();
+        let good = std::fs::read(path(directory.path(), Index(3))).unwrap();
         for at in 0..good.len() {
             assert!(
                 parse(&Bytes::copy_from_slice(&good[..at])).is_err(),

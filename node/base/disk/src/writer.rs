@@ -13,13 +13,13 @@ use shoal_quorum::{Batch, Recovered, Snapshot, Ticket};
 
 use crate::file::Io;
 use crate::is_full;
-use crate::limits::{FULL_RETRY, GROUP_BYTES, MARK_REST};
+use crate::limits::{FULL_RETRY, GROUP_BYTES, MARK_IDLE};
 use crate::log::Log;
 use crate::recovery::{DamageError, cut, read};
 use crate::snapshot;
 
 /// Orders that wait for the thread; whoever orders more waits. Ours: more than the quorum has open.
-const ORDERS: usize = 1_024;
+const QUEUED_REQUESTS: usize = 1_024;
 
 /// What the thread tells.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum Event {
     Failed(String),
 }
 
-enum Order {
+enum Request {
     Persist(Ticket, Box<Batch>),
     Compact(Index),
 }
@@ -45,23 +45,23 @@ enum Order {
 /// disk has no room for was never told to be durable, and is given up.
 #[derive(Debug)]
 pub struct LogWriter {
-    orders: Option<SyncSender<Order>>,
+    requests: Option<SyncSender<Request>>,
     thread: Option<JoinHandle<()>>,
-    folder: PathBuf,
+    directory: PathBuf,
     io: Arc<dyn Io>,
-    tell: Tell,
+    notify: Notifier,
     snapshots: Snapshots,
 }
 
-type Telling = dyn Fn(Event) + Send + Sync;
+type Callback = dyn Fn(Event) + Send + Sync;
 
 /// To whom it is told, and whether the writer ends: then nothing waits for room any more.
 #[derive(Clone)]
-struct Tell(Arc<Telling>, Arc<AtomicBool>);
+struct Notifier(Arc<Callback>, Arc<AtomicBool>);
 
-impl std::fmt::Debug for Tell {
+impl std::fmt::Debug for Notifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Tell")
+        f.write_str("Notifier")
     }
 }
 
@@ -71,53 +71,60 @@ struct Snapshots(Arc<Mutex<()>>);
 
 impl Snapshots {
     /// Waits while the disk is full; nobody holds the turn meanwhile.
-    fn save(&self, tell: &Tell, io: &dyn Io, folder: &Path, snapshot: &Snapshot) -> io::Result<()> {
-        retried(tell, || {
+    fn save(
+        &self,
+        notify: &Notifier,
+        io: &dyn Io,
+        directory: &Path,
+        snapshot: &Snapshot,
+    ) -> io::Result<()> {
+        retried(notify, || {
             // What a panicked holder left behind is an unfinished file, as after a crash.
             let _turn = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            snapshot::save(io, folder, snapshot)
+            snapshot::save(io, directory, snapshot)
         })
     }
 }
 
 impl LogWriter {
     /// Opens the log in a folder, which is made if need be, cuts its torn tail and starts the thread.
-    /// Returns what the log held; `None` if it is new. `tell` is called from the thread and must not
+    /// Returns what the log held; `None` if it is new. `notify` is called from the thread and must not
     /// wait.
     ///
     /// # Errors
     /// [`DamageError`] if the log must not be continued, or the kernel refuses.
     pub fn open(
-        folder: &Path,
+        directory: &Path,
         io: Arc<dyn Io>,
-        tell: impl Fn(Event) + Send + Sync + 'static,
+        notify: impl Fn(Event) + Send + Sync + 'static,
     ) -> Result<(LogWriter, Option<Recovered>), DamageError> {
-        crate::create_private_directory(folder)
-            .map_err(|error| DamageError::io("create", folder, error))?;
-        let found = read(folder)?;
-        cut(folder, &found.position).map_err(|error| DamageError::io("write", folder, error))?;
-        let log = Log::open(folder, found.position)
-            .map_err(|error| DamageError::io("write", folder, error))?;
-        let tell = Tell(Arc::new(tell), Arc::default());
+        crate::create_private_directory(directory)
+            .map_err(|error| DamageError::io("create", directory, error))?;
+        let found = read(directory)?;
+        cut(directory, &found.position)
+            .map_err(|error| DamageError::io("write", directory, error))?;
+        let log = Log::open(directory, found.position)
+            .map_err(|error| DamageError::io("write", directory, error))?;
+        let notify = Notifier(Arc::new(notify), Arc::default());
         let snapshots = Snapshots::default();
-        let (orders, waiting) = sync_channel(ORDERS);
+        let (requests, waiting) = sync_channel(QUEUED_REQUESTS);
         let mut worker = Worker {
             log,
             io: Arc::clone(&io),
-            tell: tell.clone(),
-            folder: folder.to_owned(),
+            notify: notify.clone(),
+            directory: directory.to_owned(),
             snapshots: snapshots.clone(),
         };
         let thread = std::thread::Builder::new()
             .name("shoal-log".to_owned())
             .spawn(move || worker.run(&waiting))
-            .map_err(|error| DamageError::io("start a thread for", folder, error))?;
+            .map_err(|error| DamageError::io("start a thread for", directory, error))?;
         let writer = LogWriter {
-            orders: Some(orders),
+            requests: Some(requests),
             thread: Some(thread),
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             io,
-            tell,
+            notify,
             snapshots,
         };
         Ok((writer, found.recovered))
@@ -125,39 +132,43 @@ impl LogWriter {
 
     /// Orders a batch; [`Event::Persisted`] follows. Waits while too many orders wait.
     pub fn persist(&self, ticket: Ticket, batch: Batch) {
-        self.order(Order::Persist(ticket, Box::new(batch)));
+        self.request(Request::Persist(ticket, Box::new(batch)));
     }
 
     /// Orders the removal of the log up to that index.
     pub fn compact(&self, through: Index) {
-        self.order(Order::Compact(through));
+        self.request(Request::Compact(through));
     }
 
-    fn order(&self, order: Order) {
-        let orders = self
-            .orders
+    fn request(&self, request: Request) {
+        let requests = self
+            .requests
             .as_ref()
             .expect("the thread ends with its writer");
         // A thread that failed has said so; nothing more is promised.
-        drop(orders.send(order));
+        drop(requests.send(request));
     }
 
     /// Writes a snapshot on a thread of its own, beside the log; [`Event::SnapshotSaved`] follows.
     pub fn save_snapshot(&self, snapshot: Snapshot) {
-        let (io, folder, tell) = (Arc::clone(&self.io), self.folder.clone(), self.tell.clone());
+        let (io, directory, notify) = (
+            Arc::clone(&self.io),
+            self.directory.clone(),
+            self.notify.clone(),
+        );
         let snapshots = self.snapshots.clone();
         let spawned = std::thread::Builder::new()
             .name("shoal-snapshot".to_owned())
             .spawn(
-                move || match snapshots.save(&tell, &*io, &folder, &snapshot) {
-                    Ok(()) => (tell.0)(Event::SnapshotSaved(snapshot.index)),
+                move || match snapshots.save(&notify, &*io, &directory, &snapshot) {
+                    Ok(()) => (notify.0)(Event::SnapshotSaved(snapshot.index)),
                     Err(error) => {
-                        (tell.0)(Event::Failed(format!("cannot write a snapshot: {error}")))
+                        (notify.0)(Event::Failed(format!("cannot write a snapshot: {error}")))
                     }
                 },
             );
         if let Err(error) = spawned {
-            (self.tell.0)(Event::Failed(format!(
+            (self.notify.0)(Event::Failed(format!(
                 "cannot start the snapshot thread: {error}"
             )));
         }
@@ -166,31 +177,31 @@ impl LogWriter {
 
 impl Drop for LogWriter {
     fn drop(&mut self) {
-        self.tell.1.store(true, Ordering::Relaxed);
-        self.orders = None;
+        self.notify.1.store(true, Ordering::Relaxed);
+        self.requests = None;
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            (self.tell.0)(Event::Failed("the log's thread panicked".to_owned()));
+            (self.notify.0)(Event::Failed("the log's thread panicked".to_owned()));
         }
     }
 }
 
 /// Tries again while the disk is full, and tells so; any other error is final.
-fn retried(tell: &Tell, mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {
+fn retried(notify: &Notifier, mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     let mut full = false;
     loop {
         match attempt() {
-            Err(error) if is_full(&error) && !tell.1.load(Ordering::Relaxed) => {
+            Err(error) if is_full(&error) && !notify.1.load(Ordering::Relaxed) => {
                 if !full {
                     full = true;
-                    (tell.0)(Event::Full);
+                    (notify.0)(Event::Full);
                 }
                 std::thread::sleep(FULL_RETRY);
             }
             result => {
                 if full && result.is_ok() {
-                    (tell.0)(Event::HasRoom);
+                    (notify.0)(Event::HasRoom);
                 }
                 return result;
             }
@@ -201,21 +212,21 @@ fn retried(tell: &Tell, mut attempt: impl FnMut() -> io::Result<()>) -> io::Resu
 struct Worker {
     log: Log,
     io: Arc<dyn Io>,
-    tell: Tell,
-    folder: PathBuf,
+    notify: Notifier,
+    directory: PathBuf,
     snapshots: Snapshots,
 }
 
 impl Worker {
-    fn run(&mut self, waiting: &Receiver<Order>) {
+    fn run(&mut self, waiting: &Receiver<Request>) {
         while let Some(first) = self.next(waiting) {
             let mut group = Vec::new();
             let mut through = None;
             let mut bytes = 0;
             let mut next = Some(first);
-            while let Some(order) = next {
-                match order {
-                    Order::Persist(ticket, batch) => {
+            while let Some(request) = next {
+                match request {
+                    Request::Persist(ticket, batch) => {
                         bytes += batch
                             .entries
                             .iter()
@@ -223,7 +234,7 @@ impl Worker {
                             .sum::<usize>();
                         group.push((ticket, batch));
                     }
-                    Order::Compact(index) => through = Some(index),
+                    Request::Compact(index) => through = Some(index),
                 }
                 next = if bytes < GROUP_BYTES {
                     waiting.try_recv().ok()
@@ -232,7 +243,7 @@ impl Worker {
                 };
             }
             if let Err(error) = self.group(&group, through) {
-                (self.tell.0)(Event::Failed(format!("cannot write the log: {error}")));
+                (self.notify.0)(Event::Failed(format!("cannot write the log: {error}")));
                 return;
             }
         }
@@ -240,9 +251,9 @@ impl Worker {
     }
 
     /// The next order; `None` when there will be none.
-    fn next(&mut self, waiting: &Receiver<Order>) -> Option<Order> {
-        match waiting.recv_timeout(MARK_REST) {
-            Ok(order) => Some(order),
+    fn next(&mut self, waiting: &Receiver<Request>) -> Option<Request> {
+        match waiting.recv_timeout(MARK_IDLE) {
+            Ok(request) => Some(request),
             Err(RecvTimeoutError::Timeout) => {
                 self.log.mark(&*self.io);
                 waiting.recv().ok()
@@ -252,21 +263,21 @@ impl Worker {
     }
 
     fn group(&mut self, group: &[(Ticket, Box<Batch>)], through: Option<Index>) -> io::Result<()> {
-        let (io, log, folder) = (&*self.io, &mut self.log, &self.folder);
+        let (io, log, directory) = (&*self.io, &mut self.log, &self.directory);
         for (_, batch) in group {
             // The log may point to a snapshot only once that is there.
             if let Some(snapshot) = &batch.snapshot {
-                self.snapshots.save(&self.tell, io, folder, snapshot)?;
+                self.snapshots.save(&self.notify, io, directory, snapshot)?;
             }
         }
         if let Some((ticket, _)) = group.last() {
             let batches: Vec<&Batch> = group.iter().map(|(_, batch)| &**batch).collect();
             pass(Point::LogAppend);
-            retried(&self.tell, || log.write(io, &batches))?;
+            retried(&self.notify, || log.write(io, &batches))?;
             pass(Point::LogSync);
             log.sync(io)?;
             pass(Point::LogSynced);
-            (self.tell.0)(Event::Persisted(*ticket));
+            (self.notify.0)(Event::Persisted(*ticket));
         }
         if let Some(through) = through {
             log.compact(through)?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::{Index, Prng, RaftId, Term};
-use shoal_disk::faulty::{Faulty, Supply};
+use shoal_disk::faulty::{FaultPlan, Faulty};
 use shoal_disk::{DamageError, Event, LogWriter, recover};
 use shoal_quorum::{
     Batch, EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot, Ticket,
@@ -141,7 +141,7 @@ enum Ending {
 }
 
 /// One life of a log: orders batches until the power fails or it has enough.
-fn live(
+fn run_writer(
     folder: &Path,
     io: Arc<Faulty>,
     model: &mut Model,
@@ -205,10 +205,10 @@ fn power_cuts_lose_nothing_that_was_acknowledged() {
         let mut model = Model::new();
         for life in 0..6 {
             let left = 1 + moves.below(40);
-            let supply = Supply::fails_after(left);
+            let supply = FaultPlan::fails_after(left);
             let io = Faulty::new(rng.child(&format!("life {life}")), supply);
             let io = Arc::new(io);
-            live(
+            run_writer(
                 folder.path(),
                 Arc::clone(&io),
                 &mut model,
@@ -230,8 +230,8 @@ fn a_disk_that_is_full_now_and_then_keeps_everything() {
         let mut moves = rng.child("moves");
         let folder = tempfile::tempdir().unwrap();
         let mut model = Model::new();
-        let io = Arc::new(Faulty::new(rng.child("life"), Supply::FULL_AT_TIMES));
-        live(folder.path(), io, &mut model, &mut moves, Ending::Patient).unwrap();
+        let io = Arc::new(Faulty::new(rng.child("life"), FaultPlan::FULL_AT_TIMES));
+        run_writer(folder.path(), io, &mut model, &mut moves, Ending::Patient).unwrap();
         assert_eq!(model.durable, model.states.len() - 1, "seed {seed}");
         let found = recover(folder.path()).unwrap().unwrap_or_default();
         model.find(&found);
@@ -247,8 +247,8 @@ fn rot_is_refused_and_never_read() {
         let mut moves = rng.child("moves");
         let folder = tempfile::tempdir().unwrap();
         let mut model = Model::new();
-        let io = Arc::new(Faulty::new(rng.child("life"), Supply::GOOD));
-        live(folder.path(), io, &mut model, &mut moves, Ending::Patient).unwrap();
+        let io = Arc::new(Faulty::new(rng.child("life"), FaultPlan::GOOD));
+        run_writer(folder.path(), io, &mut model, &mut moves, Ending::Patient).unwrap();
         let mut paths: Vec<PathBuf> = std::fs::read_dir(folder.path())
             .unwrap()
             .map(|entry| entry.unwrap().path())

@@ -182,7 +182,7 @@ fn old_segments_go_and_the_rest_stays() {
 
 /// A master that is killed while it is busy has a mark that is old, but not older than the last segment.
 #[test]
-fn a_last_segment_that_is_gone_is_missed() {
+fn a_missing_last_segment_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     let (writer, _, told) = open(folder.path(), Arc::new(System));
     let text = "x".repeat(9 << 20);
@@ -201,7 +201,7 @@ fn a_last_segment_that_is_gone_is_missed() {
 
 /// A torn tail at every byte of the last record: cut when it was not acknowledged, refused when it was.
 #[test]
-fn a_tail_is_cut_only_if_nobody_was_told() {
+fn a_tail_is_truncated_only_if_it_was_not_acknowledged() {
     let folder = tempfile::tempdir().unwrap();
     let (writer, _, told) = open(folder.path(), Arc::new(System));
     persist(&writer, &told, 1, batch(1, vec![entry(1, 1, "first")]));

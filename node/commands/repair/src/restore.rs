@@ -65,7 +65,7 @@ pub fn write_directory(
     let header = backup.header().clone();
     let minted = Minted::from_entropy(entropy::draw)().map_err(|error| failed(&error))?;
     let mut replayed = None;
-    DataDirectory::found(data, minted, header.cluster, |directory| {
+    DataDirectory::bootstrap(data, minted, header.cluster, |directory| {
         let filled = replayed.insert(fill(directory, &mut backup, &header, file).map_err(Aborted)?);
         check(&filled.state).map_err(Aborted)
     })

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use shoal_agent::frames::Frames;
 use shoal_agent::{BootId, Record, Ticket};
 use shoal_api::Prng;
-use shoal_disk::faulty::{Faulty, Supply};
+use shoal_disk::faulty::{FaultPlan, Faulty};
 use tokio::sync::mpsc;
 
 use super::log::LogError;
@@ -126,7 +126,7 @@ fn power_cuts_lose_nothing_that_was_on_disk() {
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
         for run in 0..6 {
-            let supply = Supply::fails_after(1 + rng.below(24));
+            let supply = FaultPlan::fails_after(1 + rng.below(24));
             let io = Arc::new(Faulty::new(
                 source_rng.child(&format!("life {run}")),
                 supply,
@@ -135,7 +135,7 @@ fn power_cuts_lose_nothing_that_was_on_disk() {
             failed += u32::from(result == RunResult::Failed);
             io.cut(directory.path());
         }
-        let io = Arc::new(Faulty::new(source_rng.child("last"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(source_rng.child("last"), FaultPlan::GOOD));
         assert_eq!(
             run_store(&path, io, &mut model, &mut rng, seed),
             RunResult::Completed
@@ -155,9 +155,9 @@ fn a_failed_sync_is_reported_and_never_acknowledged() {
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
         for run in 0..4 {
-            let supply = Supply {
+            let supply = FaultPlan {
                 broken: 120,
-                ..Supply::GOOD
+                ..FaultPlan::GOOD
             };
             let io = Arc::new(Faulty::new(
                 source_rng.child(&format!("life {run}")),
@@ -181,13 +181,16 @@ fn an_intermittently_full_disk_loses_nothing() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
-        let io = Arc::new(Faulty::new(source_rng.child("life"), Supply::FULL_AT_TIMES));
+        let io = Arc::new(Faulty::new(
+            source_rng.child("life"),
+            FaultPlan::FULL_AT_TIMES,
+        ));
         assert_eq!(
             run_store(&path, io, &mut model, &mut rng, seed),
             RunResult::Completed
         );
         assert_eq!(model.durable, model.submitted.len());
-        let io = Arc::new(Faulty::new(source_rng.child("last"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(source_rng.child("last"), FaultPlan::GOOD));
         assert_eq!(
             run_store(&path, io, &mut model, &mut rng, seed),
             RunResult::Completed
@@ -204,7 +207,7 @@ fn corruption_is_always_detected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
-        let io = Arc::new(Faulty::new(source_rng.child("life"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(source_rng.child("life"), FaultPlan::GOOD));
         run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
         let mut bytes = std::fs::read(&path).unwrap();
         let (_, used) = shoal_agent::frames::read(&bytes, 0).unwrap();
