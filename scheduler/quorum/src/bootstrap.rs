@@ -71,7 +71,7 @@ impl BootstrapMessage {
             .map_err(|error| MessageError::Malformed(error.to_string()))?;
         let sorted = message.members.windows(2).all(|pair| pair[0] < pair[1]);
         let named = message.members.first().is_some_and(|id| *id != 0);
-        if !sorted || !named || message.members.len() > limits::FOUNDERS {
+        if !sorted || !named || message.members.len() > limits::BOOTSTRAP_MASTERS {
             return Err(MessageError::Malformed("not a set of founders".to_owned()));
         }
         Ok(message)
@@ -153,7 +153,7 @@ pub struct Waiting {
 
 impl Waiting {
     /// All of it for people, who know a master by what `name` gives.
-    pub fn tell(&self, name: impl Fn(RaftId) -> String) -> String {
+    pub fn describe(&self, name: impl Fn(RaftId) -> String) -> String {
         let listed = |ids: &[RaftId]| {
             let names: Vec<String> = ids.iter().map(|id| name(*id)).collect();
             names.join(", ")
@@ -222,10 +222,10 @@ pub struct Bootstrap {
     promise: Option<Vec<RaftId>>,
     durable: bool,
     /// What each founder said last; a promise is not taken back by an older word.
-    said: BTreeMap<RaftId, (Vec<RaftId>, bool)>,
+    received: BTreeMap<RaftId, (Vec<RaftId>, bool)>,
     ended: bool,
     outputs: VecDeque<BootstrapOutput>,
-    next_word: Instant,
+    next_send: Instant,
     next_report: Instant,
 }
 
@@ -240,10 +240,10 @@ impl Bootstrap {
         promise: Option<Promise>,
         now: Instant,
     ) -> Result<Bootstrap, BootstrapError> {
-        if expects == 0 || usize::from(expects) > limits::FOUNDERS {
+        if expects == 0 || usize::from(expects) > limits::BOOTSTRAP_MASTERS {
             return Err(BootstrapError::Number {
                 expects,
-                limit: limits::FOUNDERS,
+                limit: limits::BOOTSTRAP_MASTERS,
             });
         }
         if promise.as_ref().is_some_and(|p| !p.members.contains(&id)) {
@@ -255,10 +255,10 @@ impl Bootstrap {
             candidates: Vec::new(),
             durable: promise.is_some(),
             promise: promise.map(|promise| promise.members),
-            said: BTreeMap::new(),
+            received: BTreeMap::new(),
             ended: false,
             outputs: VecDeque::new(),
-            next_word: now + limits::PROMISE_RETRY,
+            next_send: now + limits::PROMISE_RETRY,
             next_report: now + limits::MISSING_REPORT,
         };
         bootstrap.proceed();
@@ -280,7 +280,7 @@ impl Bootstrap {
                 let before = self.named();
                 self.candidates = candidates;
                 if self.named() != before {
-                    self.tell_all();
+                    self.send_to_all();
                 }
             }
             BootstrapInput::ClusterSeen(cluster) => self.cluster_seen(cluster),
@@ -288,13 +288,13 @@ impl Bootstrap {
             BootstrapInput::Persisted => {
                 assert!(self.promise.is_some(), "bootstrap: no promise to persist");
                 self.durable = true;
-                self.tell_all();
+                self.send_to_all();
             }
         }
         self.proceed();
-        if !self.ended && now >= self.next_word {
-            self.next_word = now + limits::PROMISE_RETRY;
-            self.tell_all();
+        if !self.ended && now >= self.next_send {
+            self.next_send = now + limits::PROMISE_RETRY;
+            self.send_to_all();
         }
         if !self.ended && now >= self.next_report {
             self.next_report = now + limits::MISSING_REPORT;
@@ -310,7 +310,7 @@ impl Bootstrap {
 
     /// When to step [`BootstrapInput::Wake`]; never once it has ended.
     pub fn next_deadline(&self) -> Option<Instant> {
-        (!self.ended).then(|| self.next_word.min(self.next_report))
+        (!self.ended).then(|| self.next_send.min(self.next_report))
     }
 
     /// Why there is no quorum yet.
@@ -319,7 +319,7 @@ impl Bootstrap {
         let others = named.iter().copied().filter(|id| *id != self.id);
         let (mut silent, mut differing) = (Vec::new(), Vec::new());
         for id in others {
-            match self.said.get(&id) {
+            match self.received.get(&id) {
                 None => silent.push(id),
                 Some((set, _)) if *set != named => differing.push(id),
                 Some(_) => {}
@@ -360,7 +360,7 @@ impl Bootstrap {
         if seen.len() <= expects {
             return (seen.len() == expects).then_some(seen);
         }
-        let bound = self.said.values().filter(|(_, promised)| *promised);
+        let bound = self.received.values().filter(|(_, promised)| *promised);
         bound
             .map(|(set, _)| set)
             .filter(|set| set.len() == expects && set.contains(&self.id))
@@ -373,14 +373,18 @@ impl Bootstrap {
         if from == self.id || !set.contains(&from) {
             return;
         }
-        let known = self.said.len() < limits::FOUNDERS * 4 || self.said.contains_key(&from);
-        let bound = self.said.get(&from).is_some_and(|(_, promised)| *promised);
+        let known = self.received.len() < limits::BOOTSTRAP_MASTERS * 4
+            || self.received.contains_key(&from);
+        let bound = self
+            .received
+            .get(&from)
+            .is_some_and(|(_, promised)| *promised);
         if known && (!bound || message.promised) {
-            self.said.insert(from, (set, message.promised));
+            self.received.insert(from, (set, message.promised));
         }
         // One that has not promised, or that asks a founder that is through, lacks this one's word.
         if (self.ended || !message.promised) && self.durable {
-            self.tell(from);
+            self.send_to(from);
         }
     }
 
@@ -404,7 +408,7 @@ impl Bootstrap {
         };
         let all = |promised_too: bool| {
             let mut others = named.iter().filter(|id| **id != self.id);
-            others.all(|id| match self.said.get(id) {
+            others.all(|id| match self.received.get(id) {
                 Some((set, promised)) => *set == named && (*promised || !promised_too),
                 None => false,
             })
@@ -426,15 +430,15 @@ impl Bootstrap {
         });
     }
 
-    fn tell_all(&mut self) {
+    fn send_to_all(&mut self) {
         for id in self.named().unwrap_or_default() {
             if id != self.id {
-                self.tell(id);
+                self.send_to(id);
             }
         }
     }
 
-    fn tell(&mut self, to: RaftId) {
+    fn send_to(&mut self, to: RaftId) {
         let Some(named) = self.named() else {
             return;
         };

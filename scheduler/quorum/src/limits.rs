@@ -59,7 +59,7 @@ pub const READ_RETRY: Duration = Duration::from_millis(250);
 /// Timeout of a linearizable read. Ours.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a local snapshot stays in memory after it was taken or a peer began to need it. Ours.
-pub const IMAGE_KEPT: Duration = Duration::from_secs(30);
+pub const SNAPSHOT_KEPT: Duration = Duration::from_secs(30);
 /// Membership changes between two snapshots; at the limit, further changes are refused as busy and a snapshot
 /// is triggered. Ours.
 pub const MEMBERSHIPS: usize = 64;
@@ -82,7 +82,7 @@ pub const HINT_YIELD: Duration = Duration::from_millis(200);
 /// applies. Ours.
 pub const HINT_ATTEMPTS: u32 = 20;
 /// Masters that bootstrap a cluster together; a larger number is refused. Ours.
-pub const FOUNDERS: usize = 7;
+pub const BOOTSTRAP_MASTERS: usize = 7;
 /// Bytes in a bootstrap message; a larger one is not decoded. Ours.
 pub const BOOTSTRAP_BYTES: usize = 1024;
 /// Interval at which a bootstrapping master resends its promise to masters that have not answered. Ours.
@@ -97,5 +97,5 @@ const _: () = assert!(TAIL_ENTRIES_KEPT < TAIL_ENTRIES_WANT);
 const _: () = assert!(ENTRY_BYTES <= UNCOMMITTED_BYTES && UNCOMMITTED_BYTES < TAIL_BYTES);
 const _: () = assert!(SNAPSHOT_RETRY.as_nanos() < SNAPSHOT_TIMEOUT.as_nanos());
 const _: () = assert!(READ_RETRY.as_nanos() < READ_TIMEOUT.as_nanos());
-const _: () = assert!(IMAGE_KEPT.as_nanos() > SNAPSHOT_TIMEOUT.as_nanos());
-const _: () = assert!(FOUNDERS <= MEMBERS);
+const _: () = assert!(SNAPSHOT_KEPT.as_nanos() > SNAPSHOT_TIMEOUT.as_nanos());
+const _: () = assert!(BOOTSTRAP_MASTERS <= MEMBERS);

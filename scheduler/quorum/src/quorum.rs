@@ -68,7 +68,7 @@ pub struct Quorum {
     /// A received snapshot that Raft has taken and not yet asked to persist.
     installing: Option<Snapshot>,
     /// The own snapshot that peers may be sent, and until when it is kept for them.
-    image: Option<(Snapshot, Instant)>,
+    cached_snapshot: Option<(Snapshot, Instant)>,
     /// A snapshot was asked for and has not come.
     snapshot_wanted: bool,
     /// The latest snapshot taken or installed.
@@ -79,7 +79,7 @@ pub struct Quorum {
     memberships: Vec<(u64, Membership)>,
     transferring: bool,
     /// When this leader last tried to hand over because of its disk.
-    gave_way: Option<Instant>,
+    last_disk_transfer: Option<Instant>,
     /// When each peer last answered this leader.
     heard: BTreeMap<RaftId, Instant>,
     confirmed: Option<Instant>,
@@ -136,12 +136,12 @@ impl Quorum {
             Input::SnapshotSaved { index } => self.snapshot_was_saved(index),
             Input::DiskFull => {
                 self.disk_full = true;
-                self.give_way();
+                self.transfer_for_disk();
             }
             Input::DiskHasRoom => self.disk_full = false,
         }
         self.try_hint();
-        self.settle();
+        self.set_election_timeout();
     }
 
     /// How many bytes the next output brings to the state machine; `None` if it is neither an entry nor a
@@ -201,7 +201,7 @@ impl Quorum {
             && raft.election_elapsed + 1 >= raft.randomized_election_timeout();
         if !elects || self.may_campaign() {
             self.raw.tick();
-            self.settle();
+            self.set_election_timeout();
         }
         for context in self.reads.expire(self.now) {
             self.outputs.push_back(Output::ReadFailed { context });
@@ -210,18 +210,20 @@ impl Quorum {
         if self.is_leader() {
             self.confirm_leader();
             if self.persistence.stalled(self.now, limits::DISK_STALLED) {
-                self.give_way();
+                self.transfer_for_disk();
             }
         }
     }
 
     /// A leader commits through the others while its own disk stands still, but applies nothing and
     /// so answers nobody: one whose disk works does better.
-    fn give_way(&mut self) {
+    fn transfer_for_disk(&mut self) {
         let lately = |at: Instant| self.now.since(at) < limits::DISK_STALLED;
-        if self.is_leader() && !self.gave_way.is_some_and(lately) && self.successor(None).is_some()
+        if self.is_leader()
+            && !self.last_disk_transfer.is_some_and(lately)
+            && self.successor(None).is_some()
         {
-            self.gave_way = Some(self.now);
+            self.last_disk_transfer = Some(self.now);
             self.transfer(None);
         }
     }
@@ -236,7 +238,7 @@ impl Quorum {
     }
 
     /// Overwrites what Raft drew from ambient chance.
-    fn settle(&mut self) {
+    fn set_election_timeout(&mut self) {
         let raft = &mut self.raw.raft;
         let timeout = self
             .clock

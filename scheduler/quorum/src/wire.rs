@@ -252,7 +252,7 @@ pub(crate) fn message(from: RaftId, to: RaftId, frame: RaftFrame) -> Option<Raft
 
 /// Where the receiving log stands, for [`check`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct LocalState {
     pub(crate) term: u64,
     pub(crate) committed: u64,
     pub(crate) last: u64,
@@ -260,7 +260,7 @@ pub(crate) struct Standing {
 }
 
 /// Whether a correct peer can have sent this to a log that stands there.
-pub(crate) fn check(message: &RaftMessage, standing: Standing) -> bool {
+pub(crate) fn check(message: &RaftMessage, local_state: LocalState) -> bool {
     let numbers = [
         message.term,
         message.index,
@@ -278,7 +278,7 @@ pub(crate) fn check(message: &RaftMessage, standing: Standing) -> bool {
                     && entry.term <= message.term
                     && entry.data.len() <= limits::ENTRY_BYTES
             });
-            let leads_already = standing.leads && message.term == standing.term;
+            let leads_already = local_state.leads && message.term == local_state.term;
             // To Raft, an index beyond its log has term 0: such an append would seem to connect.
             let named = (message.index == 0) == (message.log_term == 0);
             message.term > 0
@@ -290,17 +290,18 @@ pub(crate) fn check(message: &RaftMessage, standing: Standing) -> bool {
         // A leader commits for a follower only what that follower has confirmed to hold.
         MessageType::MsgHeartbeat => {
             message.term > 0
-                && (message.commit <= standing.last || message.term < standing.term)
-                && !(standing.leads && message.term == standing.term)
+                && (message.commit <= local_state.last || message.term < local_state.term)
+                && !(local_state.leads && message.term == local_state.term)
         }
         MessageType::MsgAppendResponse => {
             message.term > 0
-                && (message.term != standing.term
-                    || (message.index <= standing.last && message.reject_hint <= standing.last))
+                && (message.term != local_state.term
+                    || (message.index <= local_state.last
+                        && message.reject_hint <= local_state.last))
         }
         // It has no term. A follower would pass it on as its own, and the answer would miss its asker.
         MessageType::MsgReadIndex => {
-            message.term == 0 && message.entries.len() == 1 && standing.leads
+            message.term == 0 && message.entries.len() == 1 && local_state.leads
         }
         MessageType::MsgReadIndexResp => message.term > 0 && message.entries.len() == 1,
         MessageType::MsgRequestVote
@@ -449,7 +450,7 @@ mod tests {
         }
     }
 
-    const STANDING: Standing = Standing {
+    const LOCAL_STATE: LocalState = LocalState {
         term: 5,
         committed: 3,
         last: 8,
@@ -467,24 +468,24 @@ mod tests {
 
     #[test]
     fn an_impossible_append_is_refused() {
-        assert!(check(&append(8, &[(9, 4), (10, 5)]), STANDING));
-        assert!(check(&append(8, &[]), STANDING));
+        assert!(check(&append(8, &[(9, 4), (10, 5)]), LOCAL_STATE));
+        assert!(check(&append(8, &[]), LOCAL_STATE));
         for bad in [
             append(8, &[(10, 5)]),
             append(8, &[(9, 2)]),
             append(8, &[(9, 6)]),
         ] {
-            assert!(!check(&bad, STANDING), "{bad:?}");
+            assert!(!check(&bad, LOCAL_STATE), "{bad:?}");
         }
-        let leads = Standing {
+        let leads = LocalState {
             leads: true,
-            ..STANDING
+            ..LOCAL_STATE
         };
         assert!(!check(&append(8, &[]), leads), "two leaders of one term");
-        assert!(!check(&append(u64::MAX, &[(0, 5)]), STANDING));
+        assert!(!check(&append(u64::MAX, &[(0, 5)]), LOCAL_STATE));
         let mut unnamed = append(22, &[]);
         unnamed.log_term = 0;
-        assert!(!check(&unnamed, STANDING));
+        assert!(!check(&unnamed, LOCAL_STATE));
     }
 
     #[test]
@@ -497,8 +498,8 @@ mod tests {
             reject_hint,
             ..RaftMessage::default()
         };
-        assert!(check(&answer(8, 0), STANDING) && check(&answer(8, 8), STANDING));
-        assert!(!check(&answer(9, 0), STANDING) && !check(&answer(8, u64::MAX), STANDING));
+        assert!(check(&answer(8, 0), LOCAL_STATE) && check(&answer(8, 8), LOCAL_STATE));
+        assert!(!check(&answer(9, 0), LOCAL_STATE) && !check(&answer(8, u64::MAX), LOCAL_STATE));
     }
 
     #[test]
@@ -509,13 +510,13 @@ mod tests {
             commit: 8,
             ..RaftMessage::default()
         };
-        assert!(check(&heartbeat, STANDING));
+        assert!(check(&heartbeat, LOCAL_STATE));
         heartbeat.commit = 9;
-        assert!(!check(&heartbeat, STANDING));
+        assert!(!check(&heartbeat, LOCAL_STATE));
     }
 
     #[test]
-    fn what_a_node_says_only_to_itself_is_refused() {
+    fn local_message_types_are_refused() {
         for msg_type in [
             MessageType::MsgHup,
             MessageType::MsgPropose,
@@ -527,13 +528,13 @@ mod tests {
                 term: 5,
                 ..RaftMessage::default()
             };
-            assert!(!check(&message, STANDING), "{msg_type:?}");
+            assert!(!check(&message, LOCAL_STATE), "{msg_type:?}");
             assert_eq!(frame(message), None, "{msg_type:?}");
         }
     }
 
     #[test]
-    fn those_who_leave_are_remembered() {
+    fn removed_members_are_remembered() {
         let before = Membership::of(&[RaftId(3), RaftId(1), RaftId(2)]);
         let state = ConfState {
             voters: vec![4, 1, 2],

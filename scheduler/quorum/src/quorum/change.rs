@@ -31,7 +31,7 @@ impl Quorum {
                     return Err(ChangeRefusal::NotVoter { id: old });
                 }
                 self.may_vote(&membership, new)?;
-                self.may_go(&membership, old, Some(new))?;
+                self.may_remove(&membership, old, Some(new))?;
                 raft_change.set_transition(ConfChangeTransition::Explicit);
                 vec![
                     change_single(ConfChangeType::AddNode, new),
@@ -43,7 +43,7 @@ impl Quorum {
                     return Err(ChangeRefusal::Unknown { id });
                 }
                 if membership.voters.contains(&id) {
-                    self.may_go(&membership, id, None)?;
+                    self.may_remove(&membership, id, None)?;
                 }
                 vec![change_single(ConfChangeType::RemoveNode, id)]
             }
@@ -95,7 +95,7 @@ impl Quorum {
 
     /// Whether a voter can go: it is not the leader, and a majority of those left answers. A leader
     /// that shall go begins to hand over.
-    fn may_go(
+    fn may_remove(
         &mut self,
         membership: &Membership,
         id: RaftId,

@@ -28,7 +28,7 @@ impl Quorum {
                 break;
             }
             self.handle_ready();
-            self.settle();
+            self.set_election_timeout();
         }
         self.note_status();
         self.send_pieces();

@@ -120,11 +120,11 @@ impl Replayed {
             .iter()
             .map(|entry| (entry.index, (entry.kind, entry.data.clone())))
             .collect();
-        let sound = join(recovered)?;
-        let (last, snapshot) = (Index(sound.tail.last()), Index(sound.snapshot_index));
-        let (term, membership) = (sound.term, sound.membership);
+        let valid = join(recovered)?;
+        let (last, snapshot) = (Index(valid.tail.last()), Index(valid.snapshot_index));
+        let (term, membership) = (valid.term, valid.membership);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raw = RawNode::new(&raft_config(&config, snapshot.0), sound.tail, &logger);
+        let raw = RawNode::new(&raft_config(&config, snapshot.0), valid.tail, &logger);
         let mut replayed = Replayed {
             raw: raw.map_err(|error| RecoveryError::Refused(error.to_string()))?,
             survey: Survey {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_survivor_goes_on_alone_with_all_it_has() {
+    fn a_survivor_continues_alone_with_its_whole_log() {
         let data = entry(2, EntryKind::Data, Bytes::from_static(b"kept"));
         let recovered = recovered(vec![data]);
         let survey = recovered.survey(RaftId(2)).unwrap();

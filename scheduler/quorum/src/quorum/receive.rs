@@ -7,13 +7,13 @@ use shoal_api::RaftId;
 use super::Quorum;
 use crate::limits;
 use crate::message::{Body, Message, RaftFrame};
-use crate::wire::{self, Standing};
+use crate::wire::{self, LocalState};
 
 impl Quorum {
     pub(super) fn receive(&mut self, from: RaftId, message: Message) {
         let own = self.config.id;
-        let stranger = from == own || from == RaftId(0) || message.to != own.0;
-        if stranger || self.status.membership.removed.contains(&from) {
+        let is_misaddressed = from == own || from == RaftId(0) || message.to != own.0;
+        if is_misaddressed || self.status.membership.removed.contains(&from) {
             self.stats.refused += 1;
             return;
         }
@@ -30,9 +30,9 @@ impl Quorum {
         }
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn local_state(&self) -> LocalState {
         let raft = &self.raw.raft;
-        Standing {
+        LocalState {
             term: raft.term,
             committed: raft.raft_log.committed,
             last: raft.raft_log.last_index(),
@@ -49,7 +49,7 @@ impl Quorum {
         // While the disk stands still, answers pile up: what is not received is only late.
         let stalled = self.persistence.in_flight() >= limits::BATCHES_IN_FLIGHT
             && self.raw.raft.msgs.len() >= limits::MESSAGES_HELD;
-        if untimely || stalled || !wire::check(&message, self.standing()) {
+        if untimely || stalled || !wire::check(&message, self.local_state()) {
             return false;
         }
         let (kind, term) = (message.msg_type, message.term);

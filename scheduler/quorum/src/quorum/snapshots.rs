@@ -82,7 +82,7 @@ impl Quorum {
             term,
             membership,
         }));
-        self.image = Some((snapshot, self.now + limits::IMAGE_KEPT));
+        self.cached_snapshot = Some((snapshot, self.now + limits::SNAPSHOT_KEPT));
     }
 
     /// The log before a durable snapshot may go, but for a few entries that slow peers may need.
@@ -110,9 +110,9 @@ impl Quorum {
     /// Begins to send the image. Raft waits for a report, which therefore always comes.
     pub(super) fn send_snapshot(&mut self, to: RaftId, message: &RaftMessage) {
         let index = message.get_snapshot().get_metadata().index;
-        match &mut self.image {
+        match &mut self.cached_snapshot {
             Some((snapshot, until)) if snapshot.index.0 == index => {
-                *until = self.now + limits::IMAGE_KEPT;
+                *until = self.now + limits::SNAPSHOT_KEPT;
                 self.sending.begin(self.now, to, snapshot);
             }
             Some(_) | None => self.snapshot_ended(to, SnapshotStatus::Failure),
@@ -141,11 +141,11 @@ impl Quorum {
         }
         let idle = self.sending.is_empty() && self.snapshot_saved == self.snapshot_index;
         if self
-            .image
+            .cached_snapshot
             .as_ref()
             .is_some_and(|(_, until)| idle && self.now >= *until)
         {
-            self.image = None;
+            self.cached_snapshot = None;
             self.raw.mut_store().set_sendable(None);
         }
     }
@@ -166,11 +166,11 @@ impl Quorum {
     }
 
     pub(super) fn receive_piece(&mut self, from: RaftId, piece: &SnapshotPiece) -> bool {
-        let standing = self.standing();
-        if piece.term < standing.term || (standing.leads && piece.term == standing.term) {
+        let local_state = self.local_state();
+        if piece.term < local_state.term || (local_state.leads && piece.term == local_state.term) {
             return false;
         }
-        let known = piece.index <= standing.committed;
+        let known = piece.index <= local_state.committed;
         let (received, refused) = if known {
             (piece.pieces, false)
         } else {
@@ -241,7 +241,7 @@ impl Quorum {
         self.raw.advance_apply_to(snapshot.index.0);
         self.snapshot_index = snapshot.index.0;
         self.snapshot_saved = snapshot.index.0;
-        self.image = None;
+        self.cached_snapshot = None;
         self.memberships = vec![(snapshot.index.0, snapshot.membership.clone())];
         self.restore_state(snapshot);
     }

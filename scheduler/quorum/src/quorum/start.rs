@@ -34,7 +34,7 @@ pub enum StartError {
 }
 
 /// A log that can be continued.
-pub(super) struct Sound {
+pub(super) struct ValidLog {
     pub(super) tail: Tail,
     pub(super) membership: Membership,
     snapshot: Option<Snapshot>,
@@ -67,7 +67,7 @@ fn check_order(entries: &[LogEntry]) -> Result<(), RecoveryError> {
 /// Joins snapshot and log. A crash between writing a received snapshot and voiding the log that it
 /// replaces leaves entries that the snapshot contradicts or overtakes: they are dropped here, since
 /// nobody was told that they exist.
-pub(super) fn join(recovered: Recovered) -> Result<Sound, RecoveryError> {
+pub(super) fn join(recovered: Recovered) -> Result<ValidLog, RecoveryError> {
     let Recovered {
         mut hard_state,
         snapshot,
@@ -112,7 +112,7 @@ pub(super) fn join(recovered: Recovered) -> Result<Sound, RecoveryError> {
         .map(|s| s.membership.clone())
         .unwrap_or_default();
     let entries: VecDeque<Entry> = entries.iter().map(wire::raft_entry).collect();
-    Ok(Sound {
+    Ok(ValidLog {
         tail: Tail::new(
             wire::raft_hard_state(&hard_state),
             &membership,
@@ -155,18 +155,18 @@ impl Quorum {
     /// [`StartError`] when the configuration or the recovered state is not possible.
     pub fn new(config: Config, now: Instant, recovered: Recovered) -> Result<Quorum, StartError> {
         config.check()?;
-        let sound = join(recovered)?;
+        let valid = join(recovered)?;
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raft_config = raft_config(&config, sound.snapshot_index);
-        let raw = RawNode::new(&raft_config, sound.tail, &logger)
+        let raft_config = raft_config(&config, valid.snapshot_index);
+        let raw = RawNode::new(&raft_config, valid.tail, &logger)
             .map_err(|error| RecoveryError::Refused(error.to_string()))?;
         let raft_state = raw.raft.hard_state();
         let status = Status {
             id: config.id,
             leader: None,
-            term: sound.term,
+            term: valid.term,
             role: RaftRole::Follower,
-            membership: sound.membership.clone(),
+            membership: valid.membership.clone(),
         };
         let mut quorum = Quorum {
             raw,
@@ -186,25 +186,25 @@ impl Quorum {
             sending: Sending::default(),
             receiving: Receiving::default(),
             installing: None,
-            image: None,
+            cached_snapshot: None,
             snapshot_wanted: false,
-            snapshot_index: sound.snapshot_index,
-            snapshot_saved: sound.snapshot_index,
-            memberships: vec![(sound.snapshot_index, sound.membership)],
+            snapshot_index: valid.snapshot_index,
+            snapshot_saved: valid.snapshot_index,
+            memberships: vec![(valid.snapshot_index, valid.membership)],
             transferring: false,
-            gave_way: None,
+            last_disk_transfer: None,
             heard: BTreeMap::new(),
             confirmed: None,
             status: status.clone(),
             stats: Stats::default(),
             config,
         };
-        quorum.settle();
-        if let Some(snapshot) = sound.snapshot {
+        quorum.set_election_timeout();
+        if let Some(snapshot) = valid.snapshot {
             quorum.restore_state(snapshot);
         }
         quorum.outputs.push_back(Output::Status(status));
-        if sound.fresh || quorum.raw.raft.prs().is_singleton() {
+        if valid.fresh || quorum.raw.raft.prs().is_singleton() {
             quorum.hint = Some(Hint::new(now, quorum.rank(None)));
         }
         Ok(quorum)

@@ -149,11 +149,11 @@ impl World {
 }
 
 fn told(report: &Waiting) -> String {
-    report.tell(|id| format!("m{}", id.0))
+    report.describe(|id| format!("m{}", id.0))
 }
 
 #[test]
-fn the_expected_masters_found_one_cluster() {
+fn the_expected_masters_bootstrap_one_cluster() {
     for size in [1_u8, 2, 3, 5] {
         let ids: Vec<(u64, u8)> = (1..=u64::from(size)).map(|id| (id * 7, size)).collect();
         let mut world = World::new(1, &ids);
@@ -167,7 +167,7 @@ fn the_expected_masters_found_one_cluster() {
 }
 
 #[test]
-fn one_missing_founds_nothing_and_is_told_after_a_minute() {
+fn a_missing_master_blocks_the_bootstrap_and_is_reported() {
     let mut world = World::new(1, &[(1, 3), (2, 3)]);
     for _ in 0..610 {
         world.round(true);
@@ -185,7 +185,7 @@ fn one_missing_founds_nothing_and_is_told_after_a_minute() {
 }
 
 #[test]
-fn one_too_many_founds_nothing() {
+fn an_extra_master_blocks_the_bootstrap() {
     let mut world = World::new(1, &[(1, 3), (2, 3), (3, 3), (4, 3)]);
     for _ in 0..610 {
         world.round(true);
@@ -228,7 +228,7 @@ fn other_numbers_do_not_mix() {
 }
 
 #[test]
-fn who_sees_a_cluster_joins_it() {
+fn a_candidate_joins_an_existing_cluster() {
     let mut world = World::new(1, &[(1, 3), (2, 3), (3, 3)]);
     world.step(RaftId(2), BootstrapInput::ClusterSeen(ClusterId(9)));
     for _ in 0..50 {

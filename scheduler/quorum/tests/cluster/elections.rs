@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use shoal_quorum::{Input, Output, TransferOutcome};
 
-use crate::net::{Cluster, FOUL};
+use crate::net::{Cluster, LOSSY};
 
 #[test]
 fn a_founded_quorum_elects_at_once() {
@@ -132,7 +132,7 @@ fn a_transfer_to_nobody_is_refused() {
 fn one_seed_gives_one_trace() {
     let trace = |seed| {
         let mut cluster = Cluster::founded(seed, 3);
-        cluster.weather = FOUL;
+        cluster.network = LOSSY;
         cluster.snapshot_after = 40;
         for round in 0..60_u64 {
             let at = cluster.rng.below(3) as usize;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shoal_quorum::Input;
 
-use crate::net::{Cluster, FOUL};
+use crate::net::{Cluster, LOSSY};
 
 #[test]
 fn many_proposals_of_a_step_go_into_one_batch() {
@@ -43,7 +43,7 @@ fn a_full_disk_refuses_new_work() {
 }
 
 #[test]
-fn a_leader_commits_while_its_own_disk_stands_still() {
+fn a_leader_commits_while_its_own_disk_is_stalled() {
     let mut cluster = Cluster::founded(2, 3);
     let leader = cluster.elect();
     cluster.run(Duration::from_secs(1));
@@ -59,7 +59,7 @@ fn a_leader_commits_while_its_own_disk_stands_still() {
 }
 
 #[test]
-fn a_leader_whose_disk_stands_still_gives_way() {
+fn a_leader_with_a_stalled_disk_transfers_leadership() {
     let mut cluster = Cluster::founded(2, 3);
     let leader = cluster.elect();
     cluster.run(Duration::from_secs(1));
@@ -74,7 +74,7 @@ fn a_leader_whose_disk_stands_still_gives_way() {
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_gives_way() {
+fn a_leader_with_a_full_disk_transfers_leadership() {
     let mut cluster = Cluster::founded(2, 3);
     let leader = cluster.elect();
     cluster.run(Duration::from_secs(1));
@@ -121,7 +121,7 @@ fn a_sole_voter_survives_crashes() {
 /// Returns how much was applied and how many reads were answered.
 fn storm(seed: u64, size: u64) -> (u64, u64) {
     let mut cluster = Cluster::founded(seed, size);
-    cluster.weather = FOUL;
+    cluster.network = LOSSY;
     cluster.snapshot_after = 60;
     let count = cluster.replicas.len();
     let mut reads = 0;

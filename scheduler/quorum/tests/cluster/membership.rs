@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::RaftId;
 use shoal_quorum::{ChangeRefusal, Input, MembershipChange, Output, Recovered};
 
-use crate::net::{Cluster, FOUL};
+use crate::net::{Cluster, LOSSY};
 
 fn change(cluster: &mut Cluster, change: MembershipChange) -> Option<ChangeRefusal> {
     let leader = cluster.elect();
@@ -103,7 +103,7 @@ fn a_leader_hands_over_before_it_goes() {
 
 /// Raft ends the process when a leader commits without being a member.
 #[test]
-fn who_is_elected_while_being_removed_steps_down() {
+fn a_leader_elected_during_its_removal_steps_down() {
     let mut elected = 0;
     for seed in 0..40 {
         let mut cluster = Cluster::founded(seed, 3);
@@ -193,7 +193,7 @@ fn replacements_in_a_storm_keep_agreement() {
     for seed in 0..shoal_testkit::scaled(4, 15) {
         let mut cluster = Cluster::founded(seed, 3);
         cluster.snapshot_after = 40;
-        cluster.weather = FOUL;
+        cluster.network = LOSSY;
         for new in 10..15 {
             let leader = cluster.elect();
             let voters = cluster.membership(leader).voters;

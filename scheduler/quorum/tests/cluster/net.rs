@@ -13,18 +13,18 @@ use crate::replica::{Replica, State, Write};
 
 /// How bad the network is, per mille.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct NetworkFaults {
     pub lost: u16,
     pub doubled: u16,
     pub slow: u16,
 }
 
-pub const FAIR: Weather = Weather {
+pub const RELIABLE: NetworkFaults = NetworkFaults {
     lost: 0,
     doubled: 0,
     slow: 0,
 };
-pub const FOUL: Weather = Weather {
+pub const LOSSY: NetworkFaults = NetworkFaults {
     lost: 50,
     doubled: 50,
     slow: 50,
@@ -42,7 +42,7 @@ struct Fact {
 pub struct Cluster {
     pub now: Instant,
     pub rng: Prng,
-    pub weather: Weather,
+    pub network: NetworkFaults,
     pub snapshot_after: usize,
     pub replicas: Vec<Replica>,
     /// Pairs that cannot reach each other, in either direction.
@@ -71,7 +71,7 @@ impl Cluster {
         let mut cluster = Cluster {
             now: Instant::ZERO,
             rng: Prng::new(seed).child("cluster"),
-            weather: FAIR,
+            network: RELIABLE,
             snapshot_after: 100_000,
             replicas: Vec::new(),
             cut: BTreeSet::new(),
@@ -189,7 +189,7 @@ impl Cluster {
             }
             Output::Apply { index, term, kind } => self.applied(at, index, term, kind),
             Output::Restore { index, chunks, .. } => {
-                let state = State::from_image(index.0, &chunks);
+                let state = State::from_chunks(index.0, &chunks);
                 if let Some(fact) = self.facts.get(&index.0) {
                     assert_eq!(fact.state, state, "a snapshot of another history");
                 }
@@ -225,7 +225,7 @@ impl Cluster {
                 let state = self.replicas[at].state;
                 assert!(state.index >= at_least.0);
                 let index = Index(state.index);
-                let chunks = state.image();
+                let chunks = state.snapshot_chunks();
                 self.step(at, Input::SnapshotTaken { index, chunks });
             }
             Output::ChangeRefused { .. } | Output::TransferEnded(_) => self.outcomes.push(output),
@@ -259,18 +259,18 @@ impl Cluster {
         let Some(to) = self.place(to) else {
             return;
         };
-        let copies = 1 + u64::from(self.rng.chance(self.weather.doubled));
+        let copies = 1 + u64::from(self.rng.chance(self.network.doubled));
         for _ in 0..copies {
-            if self.rng.chance(self.weather.lost) {
+            if self.rng.chance(self.network.lost) {
                 continue;
             }
             let mut delay = Duration::from_micros(100 + self.rng.below(900));
-            if self.rng.chance(self.weather.slow) {
+            if self.rng.chance(self.network.slow) {
                 delay *= 200;
             }
             // A stream keeps the order; foul weather stands for streams that break and come back.
             let mut at = self.now + delay;
-            if self.weather.slow == 0 {
+            if self.network.slow == 0 {
                 let last = self.arrivals.entry((from, to)).or_insert(at);
                 at = at.max(*last);
                 *last = at;
@@ -402,7 +402,7 @@ impl Cluster {
     }
 
     pub fn settle(&mut self) {
-        self.weather = FAIR;
+        self.network = RELIABLE;
         self.cut.clear();
         for at in 0..self.replicas.len() {
             self.replicas[at].disk_stalls = false;

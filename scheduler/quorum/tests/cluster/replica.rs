@@ -77,13 +77,13 @@ impl State {
         }
     }
 
-    pub fn image(&self) -> Arc<[Bytes]> {
+    pub fn snapshot_chunks(&self) -> Arc<[Bytes]> {
         let head = Bytes::copy_from_slice(&self.hash.to_be_bytes());
         let filling = (0..12).map(|i| Bytes::from(vec![i; 1000]));
         std::iter::once(head).chain(filling).collect()
     }
 
-    pub fn from_image(index: u64, chunks: &[Bytes]) -> State {
+    pub fn from_chunks(index: u64, chunks: &[Bytes]) -> State {
         assert_eq!(chunks.len(), 13);
         let head: [u8; 8] = chunks[0][..].try_into().expect("eight bytes");
         State {

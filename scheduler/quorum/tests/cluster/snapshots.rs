@@ -5,7 +5,7 @@ use std::time::Duration;
 use shoal_api::RaftId;
 use shoal_quorum::{Input, MembershipChange, Recovered};
 
-use crate::net::{Cluster, FOUL};
+use crate::net::{Cluster, LOSSY};
 
 fn fill(cluster: &mut Cluster, count: u32) {
     for i in 0..count {
@@ -50,7 +50,7 @@ fn a_follower_that_missed_too_much_gets_a_snapshot() {
             cluster.start(at);
         }
         fill(&mut cluster, 300);
-        cluster.weather = FOUL;
+        cluster.network = LOSSY;
         cluster.start(late);
         cluster.until(Duration::from_secs(30), |c| {
             c.replicas[late]

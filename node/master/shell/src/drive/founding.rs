@@ -212,7 +212,7 @@ impl<'a> Bootstrapper<'a> {
                 }
                 BootstrapOutput::Waiting(waiting) => {
                     let members = self.search.gossip.members();
-                    tracing::warn!("{}", waiting.tell(|id| named(&members, id)));
+                    tracing::warn!("{}", waiting.describe(|id| named(&members, id)));
                 }
             }
         }
