@@ -1,7 +1,7 @@
-//! What the ledger of a master says in numbers, worked out when somebody asks for the metrics.
+//! Gauges that describe the ledger, computed on each scrape.
 //!
-//! The machine gives a picture that it shares anyway; counting happens on the asker's thread, so that
-//! nobody pays who is not scraped.
+//! They are computed from a shared view on the scraping thread, so they cost nothing on a master
+//! that is not scraped.
 
 use metrics::{Counter, Gauge};
 use shoal_api::job::Switch;
@@ -29,7 +29,7 @@ const INSTANCES: [&str; 3] = ["wanted", "running", "waiting"];
 const JOBS: [&str; 2] = ["on", "off"];
 const MEBIBYTE: f64 = 1024.0 * 1024.0;
 
-/// The handles.
+/// The handles of the ledger's metrics.
 pub struct Cluster {
     leader_known: Gauge,
     age: Gauge,
@@ -54,14 +54,14 @@ impl std::fmt::Debug for Cluster {
     }
 }
 
-/// One resource: all of it, what nobody has, and what is offered.
+/// The total, free and offered amounts of one resource.
 struct Shares {
     total: Gauge,
     free: Gauge,
     offered: Gauge,
 }
 
-/// What the shares are counted from.
+/// The resources from which [`Shares`] are summed.
 #[derive(Default)]
 struct Holdings<'a> {
     total: Vec<&'a Resources>,
@@ -90,7 +90,8 @@ impl Shares {
 }
 
 impl Cluster {
-    /// Looks every handle up once; only a master does, so that other nodes do not show an empty ledger.
+    /// Registers the metrics. Only masters call this, so that other nodes do not report an empty
+    /// ledger.
     pub fn handles() -> Cluster {
         Cluster {
             leader_known: gauge(&catalogue::RAFT_LEADER_KNOWN, &[]),
@@ -111,7 +112,7 @@ impl Cluster {
         }
     }
 
-    /// Shows one moment of the ledger, and which of its masters the gossip sees.
+    /// Updates the metrics from a view of the ledger and the masters' status in gossip.
     pub fn show(&self, view: &View, masters: &[MasterInfo], members: &[Member]) {
         self.leader_known
             .set(f64::from(u8::from(view.leader.is_some())));
@@ -222,7 +223,7 @@ fn set_all(gauges: &[Gauge], counts: &[u32]) {
     }
 }
 
-/// Where a state stands in [`TASKS`]; nowhere once the task is over.
+/// The index of a state in [`TASKS`]. `None` for a terminal or unknown state.
 fn task_label_index(state: TaskState) -> Option<usize> {
     match state {
         TaskState::Staging => Some(1),

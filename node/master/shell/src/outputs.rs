@@ -16,7 +16,7 @@ use crate::controllers::Driver;
 use crate::drive::mailbox::Mailbox;
 use crate::limits::OUTPUT_TRY;
 
-/// The agent cannot be asked at the moment.
+/// The agent is currently unreachable.
 struct AgentUnavailable;
 
 /// Runs the controller.
@@ -59,14 +59,14 @@ async fn tail(master: &Mailbox, task: &TaskId, file: &str) -> Result<Tail, Agent
     })
 }
 
-/// Bytes as text; the first of them may be the rest of a character.
+/// Decodes UTF-8. If the start was cut off, it skips a leading partial character.
 fn text(bytes: &[u8], is_cut: bool) -> String {
     let is_rest = |byte: &&u8| is_cut && **byte & 0b1100_0000 == 0b1000_0000;
     let rest = bytes.iter().take(3).take_while(is_rest).count();
     String::from_utf8_lossy(&bytes[rest..]).into_owned()
 }
 
-/// How long a file is, and a piece of it. One that is not there is empty.
+/// Returns the size of a file and its bytes at `offset`. A missing file counts as empty.
 async fn piece(
     master: &Mailbox,
     task: &TaskId,

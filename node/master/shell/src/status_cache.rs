@@ -1,4 +1,5 @@
-//! What handlers may read without asking a machine: the latest picture that each machine gave.
+//! The latest status that the state machines have published. Handlers read it without sending a
+//! request.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,7 +25,8 @@ pub struct AppliedRecords {
     pub records: Records,
 }
 
-/// The board. Written by the drives, read by anybody; each reading is of one moment.
+/// The node's status cache. The drivers write it. Each getter returns a consistent value, but two
+/// calls may see different moments.
 #[derive(Debug)]
 pub struct StatusCache {
     http: HostPort,
@@ -47,7 +49,7 @@ pub struct StatusCache {
 }
 
 impl StatusCache {
-    /// An empty board of a node that started then and whose API is there.
+    /// Creates an empty cache for a node with this API address and start time.
     pub fn new(http: HostPort, started: Timestamp) -> StatusCache {
         StatusCache {
             http,
@@ -189,7 +191,7 @@ impl StatusCache {
         &self.events
     }
 
-    /// Where this node's API is, as others reach it.
+    /// The advertised address of this node's API.
     pub fn http(&self) -> HostPort {
         self.http.clone()
     }
@@ -224,7 +226,7 @@ impl StatusCache {
         )
     }
 
-    /// Puts a new list of masters up.
+    /// Publishes the list of masters.
     pub fn set_masters(&self, masters: Arc<[MasterInfo]>) {
         *self
             .masters
@@ -232,7 +234,7 @@ impl StatusCache {
             .expect("a writer of the board never panics") = masters;
     }
 
-    /// Who leads, as the master on this node knows it; `None` on a node without one.
+    /// The leadership as the master on this node knows it. `None` on a node without a master.
     pub fn leadership(&self) -> Option<Leadership> {
         self.leadership
             .read()
@@ -240,7 +242,7 @@ impl StatusCache {
             .clone()
     }
 
-    /// When this master learned who leads; `None` while nobody does.
+    /// When this master learned of the current leader. `None` while there is no leader.
     pub fn elected(&self) -> Option<Timestamp> {
         *self
             .elected
@@ -248,7 +250,7 @@ impl StatusCache {
             .expect("a writer of the board never panics")
     }
 
-    /// Puts up who leads.
+    /// Publishes the leadership.
     pub fn set_leadership(&self, leadership: Option<Leadership>) {
         let leader = |of: &Option<Leadership>| of.as_ref().and_then(|l| Some((l.leader?, l.term)));
         let now = leader(&leadership);

@@ -28,9 +28,9 @@ use store::Store;
 pub struct Schedule {
     /// The time between two backups. `None` turns them off.
     pub interval: Option<Duration>,
-    /// How many are kept.
+    /// The number of backups to keep.
     pub keep: usize,
-    /// Where they are kept.
+    /// The directory that holds the backups.
     pub directory: PathBuf,
 }
 

@@ -1,4 +1,4 @@
-//! The credentials of the off-site target, and the ledger's way back from it.
+//! Stores the credentials of the off-site target, and downloads the ledger from it.
 
 use std::io::{self, Write};
 
@@ -10,7 +10,7 @@ pub use shoal_repository::TargetAccess;
 
 const CONTEXT: &str = "backup target";
 
-/// Puts a target into its record.
+/// Encrypts a target and stores it in its record.
 pub fn set_target(record: &mut TargetRecord, target: &TargetAccess, key: &ClusterKey) {
     record.location.clone_from(&target.target.location);
     record.encrypted = key.seal(
@@ -33,7 +33,8 @@ pub fn target_of(record: &TargetRecord, key: &ClusterKey) -> io::Result<TargetAc
 /// Writes the newest backup of the ledger, after skipping `skip` intact ones.
 ///
 /// # Errors
-/// The target's. Without `skip`, damage is an error, and never selects an older backup.
+/// The target cannot be read. Without `skip`, damage is an error, and never selects an older
+/// backup.
 pub fn download(
     target: &TargetAccess,
     key: &ClusterKey,

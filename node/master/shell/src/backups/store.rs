@@ -57,7 +57,7 @@ impl Store {
     /// Writes and verifies a backup, then deletes the oldest ones beyond `keep`. A failure deletes nothing.
     ///
     /// # Errors
-    /// The disk is nearly full or refuses, or the file does not read back.
+    /// The disk is nearly full, a write fails, or the file fails verification.
     pub fn add(&self, header: &BackupHeader, state: &State, keep: usize) -> io::Result<PathBuf> {
         let mut builder = DirBuilder::new();
         builder

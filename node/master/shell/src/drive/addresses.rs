@@ -1,4 +1,5 @@
-//! Where the other masters are: the gossip's word first, then the ledger's, and links to them.
+//! Tracks the addresses of the other masters, and the links to them. An address from gossip takes
+//! precedence over the one in the ledger.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use tokio::sync::mpsc;
 
 use crate::limits;
 
-/// All masters but this one.
+/// The addresses of all other masters, and the links to them.
 pub struct Addresses {
     me: Identity,
     runtime: Handle,
@@ -50,7 +51,7 @@ impl std::fmt::Debug for Addresses {
 }
 
 impl Addresses {
-    /// Nobody is known yet. Links run on the given runtime and tell when they break.
+    /// Creates an empty table. Links run on `runtime` and report broken connections to `events`.
     pub fn new(me: Identity, runtime: Handle, events: mpsc::Sender<LinkEvent>) -> Addresses {
         Addresses {
             me,
@@ -64,7 +65,7 @@ impl Addresses {
         }
     }
 
-    /// A change in the gossip.
+    /// Applies a membership event from gossip.
     pub fn event(&mut self, event: &MemberEvent) {
         match event {
             MemberEvent::Joined(member)
@@ -122,7 +123,7 @@ impl Addresses {
             .retain(|_, it| !it.is_gone || !taken.contains(&place(it)));
     }
 
-    /// The ledger's word: all masters.
+    /// Replaces the addresses that come from the ledger.
     pub fn book(&mut self, masters: &[MasterInfo]) {
         self.ledger = masters
             .iter()
@@ -132,7 +133,7 @@ impl Addresses {
         self.drop_moved();
     }
 
-    /// Somebody who can be answered only on the connection that it opened.
+    /// Registers a peer without a known address. Replies go over the connection that it opened.
     pub fn guest(&mut self, from: RaftId, out: mpsc::Sender<Bytes>) {
         self.guests.retain(|_, out| !out.is_closed());
         if self.guests.len() < limits::GUESTS {
@@ -140,7 +141,7 @@ impl Addresses {
         }
     }
 
-    /// Sends, or drops and counts.
+    /// Sends a message. If the peer has no known address, drops the message and counts it.
     pub fn send(&mut self, to: RaftId, message: &PeerMessage) {
         let (purpose, payload) = match message {
             PeerMessage::Raft(message) => (Purpose::Raft, message.to_bytes()),
@@ -187,7 +188,7 @@ impl Addresses {
             .into_mut()
     }
 
-    /// A link to an address that is no longer the master's ends; the next message starts another.
+    /// Closes the links to outdated addresses. The next message opens a new link.
     fn drop_moved(&mut self) {
         let (gossip, ledger) = (&self.gossip, &self.ledger);
         self.links.retain(|(raft, _), link| {

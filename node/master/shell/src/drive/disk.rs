@@ -1,4 +1,4 @@
-//! The master's log: its thread's events become replies to the machine.
+//! Connects the Raft log to the state machine: events of the log thread become replies.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -21,10 +21,10 @@ pub struct Disk {
     timing: Arc<Timing>,
 }
 
-/// When the oldest batch that is not durable was ordered.
+/// Measures how long each batch takes to become durable.
 #[derive(Debug, Default)]
 struct Timing {
-    /// Tickets in order, with the time of their order.
+    /// The pending tickets, oldest first, each with the time of its submission.
     open: Mutex<std::collections::VecDeque<(Ticket, Instant)>>,
 }
 
@@ -47,11 +47,11 @@ impl Timing {
 }
 
 impl Disk {
-    /// Opens the log in a folder and gives what it held. A new one begins with `initial_log`, which is
-    /// durable when this returns.
+    /// Opens the log in a directory and returns its contents. A new log starts with `initial_log`,
+    /// which is durable when this returns.
     ///
     /// # Errors
-    /// The log is damaged, or the kernel refuses.
+    /// The log is damaged, or an IO operation fails.
     pub fn open(
         folder: &Path,
         initial_log: Option<Recovered>,
@@ -81,7 +81,7 @@ impl Disk {
                 }
                 Event::Failed(why) => Reply::DiskFailed(why),
             };
-            // An error means that the machine has ended.
+            // An error means that the state machine has stopped.
             drop(replies.send(reply));
         };
         if let Some(initial_log) = initial_log {
@@ -92,7 +92,7 @@ impl Disk {
         Ok((Disk { writer, timing }, recovered.unwrap_or_default()))
     }
 
-    /// Writes and syncs; waits while too much waits.
+    /// Queues a batch to be written and synced. Blocks while the queue is full.
     pub fn persist(&self, ticket: Ticket, batch: Batch) {
         self.timing.ordered(ticket);
         self.writer.persist(ticket, batch);
@@ -103,17 +103,17 @@ impl Disk {
         self.writer.save_snapshot(snapshot);
     }
 
-    /// Drops what is not needed any more.
+    /// Deletes the segments that hold no entry after `through`.
     pub fn compact(&self, through: Index) {
         self.writer.compact(through);
     }
 }
 
-/// Writes the beginning of a new log, unless it has one from a start that was cut short.
+/// Writes the initial contents of a new log, unless an interrupted start has already done so.
 fn write_initial_log(folder: &Path, initial_log: Recovered) -> Result<(), Failure> {
     let (tell, told) = std::sync::mpsc::channel();
     let opened = LogWriter::open(folder, Arc::new(System), move |event| {
-        // An error means that the beginning is durable and nobody listens any more.
+        // An error means that this function has returned and dropped the receiver.
         drop(tell.send(event));
     });
     let (writer, recovered) = opened.map_err(|error| damaged(folder, &error))?;
@@ -157,7 +157,7 @@ fn damaged(folder: &Path, error: &shoal_disk::DamageError) -> Failure {
     Failure::new(Exit::Failed, error.to_string(), remedy(folder))
 }
 
-/// What to do about a master whose log, in this directory, is lost.
+/// The recovery instructions for a master that has lost the log in this directory.
 pub(super) fn remedy(log: &Path) -> String {
     let data = log.parent().unwrap_or(log).display();
     format!(

@@ -1,4 +1,4 @@
-//! Exports what the master's machine counts. Cores count, shells export.
+//! Exports the counters of the master's state machine as metrics.
 
 use metrics::{Counter, Gauge};
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
@@ -6,7 +6,7 @@ use shoal_master::{Master, Stats};
 
 use super::hold::HoldWatch;
 
-/// The handles, and what was exported last.
+/// The metric handles, and the values of the last export.
 pub struct Export {
     last: Stats,
     last_quorum: shoal_quorum::Stats,
@@ -37,7 +37,7 @@ pub struct Export {
 }
 
 impl Export {
-    /// Looks every handle up once.
+    /// Registers the metrics.
     pub fn new() -> Export {
         Export {
             last: Stats::default(),
@@ -69,7 +69,7 @@ impl Export {
         }
     }
 
-    /// Adds what came since the last time.
+    /// Updates the metrics with the changes since the last call.
     pub fn show(&mut self, master: &Master) {
         let (stats, quorum) = (master.stats(), master.quorum_stats());
         let (last, before) = (self.last, self.last_quorum);

@@ -1,4 +1,4 @@
-//! The gossip's changes, put before the machine.
+//! Forwards membership changes from gossip to the state machine.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 
 use super::mailbox::{Mail, Mailbox};
 
-/// Feeds until the gossip or the machine ends: first the list as it is, then what changes. A change
-/// that was missed is made up for from the list.
+/// Sends the current member list and then each change, until gossip or the state machine stops.
+/// After a missed change, it sends the whole list again.
 pub async fn run(gossip: Gossip, mut changes: mpsc::Receiver<Change>, mailbox: Mailbox) {
     let mut known = BTreeSet::new();
     if !catch_up(&gossip, &mailbox, &mut known).await {

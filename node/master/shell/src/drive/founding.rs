@@ -1,7 +1,8 @@
-//! How a master gets its cluster: it has one, joins one that it sees, or helps to found one.
+//! Determines a master's cluster: the one in its data directory, one seen in gossip, or a new one
+//! that it helps to bootstrap.
 //!
-//! What lives here drives the bootstrap's machine: gossip, the promise on disk, and short-lived
-//! connections between founders. What deliberately does not: when to promise, and what that means.
+//! This module drives the bootstrap state machine. It supplies gossip, the promise file and
+//! short-lived connections between the candidates. The protocol is in `shoal_quorum::bootstrap`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,34 +25,34 @@ use tokio::sync::mpsc;
 
 use crate::limits;
 
-/// A cluster to be a master of.
+/// The cluster that this master will belong to.
 #[derive(Debug)]
 pub struct Found {
-    /// Which.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// What a founder's empty log begins with.
+    /// The initial contents of the log, if this master has bootstrapped the cluster.
     pub initial_log: Option<Recovered>,
 }
 
-/// What a search for a cluster needs of its node.
+/// The parts of a node that the search for a cluster needs.
 #[derive(Debug)]
 pub struct Search<'a> {
     /// The number of masters to wait for before bootstrapping a cluster.
     pub bootstrap_expect: Option<u8>,
-    /// Its node.
+    /// The node's identity on peer connections.
     pub me: &'a Identity,
-    /// Its folder.
+    /// The node's data directory.
     pub data: &'a DataDirectory,
-    /// Who is there.
+    /// The source of the member list.
     pub gossip: &'a Gossip,
     /// Connections to the peer port.
     pub connections: &'a mut mpsc::Receiver<Connection>,
 }
 
-/// Waits until this node has a cluster to join or to found.
+/// Waits until this node can join or bootstrap a cluster.
 ///
 /// # Errors
-/// The promise on disk is damaged, or the disk refuses.
+/// The promise file is damaged, or cannot be read or written.
 pub async fn found(search: Search<'_>) -> Result<Found, Failure> {
     if let Some(cluster) = search.data.identity().cluster {
         return Ok(Found {
@@ -68,11 +69,11 @@ pub async fn found(search: Search<'_>) -> Result<Found, Failure> {
     }
 }
 
-/// Makes the data directory the cluster's. A founder's log comes first: a folder that belongs to a
-/// cluster and has no log would wait for ever to be taken in.
+/// Records the cluster in the data directory. A bootstrapping master must write its log first: with
+/// a cluster id and no log, it would wait indefinitely to be added to the quorum.
 ///
 /// # Errors
-/// The directory belongs to another cluster, or the disk refuses.
+/// The directory belongs to another cluster, or the write fails.
 pub fn belong(data: &mut DataDirectory, cluster: ClusterId) -> Result<(), Failure> {
     data.belong_to(cluster).map_err(|error| failed(&error))
 }
@@ -104,13 +105,13 @@ async fn join(search: Search<'_>) -> Result<Found, Failure> {
         }
         tokio::select! {
             changed = members.changed() => changed.map_err(|_| gossip_ended())?,
-            // Whoever connects is a master of a cluster that gossip will show.
+            // Drop the connection. It comes from a master whose cluster will appear in gossip.
             Some(_) = search.connections.recv() => {}
         }
     }
 }
 
-/// The driver of a founder's machine.
+/// Drives the bootstrap state machine.
 struct Bootstrapper<'a> {
     search: Search<'a>,
     machine: Bootstrap,
@@ -187,7 +188,7 @@ impl<'a> Bootstrapper<'a> {
         self.step(BootstrapInput::Members(candidates));
     }
 
-    /// Does what the machine wants; gives the cluster once there is one.
+    /// Executes the state machine's outputs. Returns the cluster once it is known.
     fn perform(&mut self) -> Result<Option<Found>, Failure> {
         while let Some(output) = self.machine.poll_output() {
             match output {
@@ -227,7 +228,7 @@ impl<'a> Bootstrapper<'a> {
             self.links.remove(&to);
         }
         let link = self.links.entry(to).or_insert_with(|| {
-            // A founder notices silence by itself.
+            // The protocol resends its messages, so it needs no report of broken links.
             let (broken, _) = mpsc::channel(1);
             let me = self.search.me.clone();
             Link::start(me, to, at.clone(), Purpose::Bootstrap, broken)
@@ -236,7 +237,7 @@ impl<'a> Bootstrapper<'a> {
     }
 }
 
-/// A master as people know it, and where it gossips.
+/// A master's name and gossip address for log messages, or its Raft id if they are unknown.
 fn named(members: &[Member], id: RaftId) -> String {
     let member = members
         .iter()
@@ -255,7 +256,7 @@ fn is_live(member: &Member) -> bool {
     }
 }
 
-/// Reads what another founder says.
+/// Forwards the bootstrap messages that another candidate sends on a connection.
 async fn listen(mut connection: Connection, told: mpsc::Sender<(RaftId, BootstrapMessage)>) {
     let Some(from) = connection.peer.raft else {
         return;
@@ -270,7 +271,7 @@ async fn listen(mut connection: Connection, told: mpsc::Sender<(RaftId, Bootstra
     }
 }
 
-/// A checksum, then the promise.
+/// Writes the promise file: a CRC-32, then the encoded promise.
 fn write(path: &Path, promise: &Promise) -> std::io::Result<()> {
     let body = postcard::to_allocvec(promise).expect("a promise can be encoded");
     let check = crc32fast::hash(&body).to_le_bytes();

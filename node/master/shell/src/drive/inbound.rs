@@ -1,5 +1,5 @@
-//! Connections that others opened: each is read by a task that puts what arrives before the
-//! machine, and written by what the machine queues for it.
+//! Serves incoming peer connections. A task per connection forwards received messages to the state
+//! machine, and writes the messages that the state machine queues.
 
 use bytes::Bytes;
 use metrics::Counter;
@@ -20,7 +20,8 @@ use super::mailbox::{Inbound, Mail, Mailbox, connection};
 use super::tunnels::Tunnels;
 use crate::limits;
 
-/// Takes connections until nobody hands any over. Those of other masters are served by the runtime `masters`.
+/// Serves connections until `accepted` closes. Connections from other masters run on the runtime
+/// `masters`.
 pub async fn serve(
     mut accepted: mpsc::Receiver<Connection>,
     mailbox: Mailbox,
@@ -69,7 +70,7 @@ pub async fn serve(
                 Purpose::Tunnel => tunnels.arrived(connection).await,
                 Purpose::Audit => shoal_peer::audit::receive(connection).await,
                 Purpose::Inventory => super::inventory::receive(connection, mailbox).await,
-                // A founded quorum has no promises to make.
+                // The cluster is already bootstrapped.
                 Purpose::Bootstrap => {}
                 Purpose::Enroll
                 | Purpose::Trust
@@ -85,7 +86,7 @@ pub async fn serve(
     }
 }
 
-/// Passes on that links broke.
+/// Reports broken links to the state machine.
 pub async fn links(mut events: mpsc::Receiver<LinkEvent>, mailbox: Mailbox) {
     while let Some(LinkEvent::Broken(peer)) = events.recv().await {
         if !mailbox.send(Mail::PeerBroken(peer)).await {

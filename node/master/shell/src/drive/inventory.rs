@@ -64,7 +64,7 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
                 Err(_) if prompted.elapsed() < linger(&inventory, &last.prompt) => {}
                 Ok(Err(_)) | Err(_) => return Ok(()),
             }
-            // Restored masters may hear of a snapshot before they hear of its volume.
+            // After a restore, a snapshot may be reported before its volume.
             if last.ignored > 0
                 && !last.prompt.is_urgent
                 && read(master).await?.services.recovery.was_restored()

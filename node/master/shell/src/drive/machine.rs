@@ -1,7 +1,8 @@
-//! The thread of the master's machine: takes what waits, steps it, does what comes out, sleeps.
+//! The thread that runs the master's state machine. It steps the queued inputs, executes the
+//! outputs and sleeps until the next input or deadline.
 //!
-//! It serves the connections between masters, too. So a commit, which crosses them four times, wakes no other
-//! thread where it arrives and where it leaves.
+//! The thread also serves the connections between masters. A commit crosses them four times, and so
+//! wakes no other thread on either side.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -31,12 +32,12 @@ use super::outbox::Outbox;
 use crate::limits;
 use crate::status_cache::StatusCache;
 
-/// How the thread ended.
+/// Why the thread exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// In good order.
+    /// A graceful shutdown.
     Stopped,
-    /// This replica is wrong, or its disk is: it must not go on.
+    /// The replica's state is wrong or its disk has failed, so it must not continue.
     Halted(Arc<str>),
     /// This build cannot read the ledger. The data stays valid.
     TooOld(Arc<str>),
@@ -52,18 +53,18 @@ pub struct Machine {
     addresses: Addresses,
     board: Arc<StatusCache>,
     sessions: BTreeMap<Conn, Outbound<MasterMessage>>,
-    /// What agents are to be told, once all that is to be done is known.
+    /// Messages to agents, held until all outputs of the batch are executed.
     outbox: Outbox,
-    /// What the quorum says to other masters. Whoever waits for an answer comes first.
+    /// Raft messages to other masters. They are sent after the answers to waiting requests.
     raft: Vec<(RaftId, PeerMessage)>,
     subscribing: BTreeMap<Conn, oneshot::Sender<Result<Opened, Refused>>>,
     streams: BTreeMap<Conn, Outbound<Notice>>,
     asks: BTreeMap<Ask, oneshot::Sender<Answer>>,
     kv_asks: BTreeMap<Ask, KvReply>,
     next_ask: u64,
-    /// What doing an output led to; stepped with the next batch.
+    /// Inputs that resulted from executing outputs. They are stepped with the next batch.
     pending_inputs: VecDeque<Input>,
-    /// Events that made room for the newest; freed once those who wait have their answers.
+    /// Events evicted from the ring. They are freed after waiting requests have their answers.
     evicted_events: Vec<Arc<EntryEvents>>,
     counts: Counts,
     export: Export,
@@ -100,45 +101,45 @@ impl Counts {
     }
 }
 
-/// What a machine is made of.
+/// The components from which a [`Machine`] is built.
 pub struct Parts {
-    /// The machine.
+    /// The state machine.
     pub master: Master,
-    /// What waits for it.
+    /// The receivers of its input queues.
     pub waiting: Waiting,
-    /// Where it persists.
+    /// The Raft log.
     pub disk: Disk,
     /// Where the format level takes effect.
     pub level: LevelGuard,
-    /// The way in for what is done aside.
+    /// The sender through which background work, such as a snapshot, reports its result.
     pub replies: mpsc::UnboundedSender<Reply>,
     /// The other masters.
     pub addresses: Addresses,
-    /// Where it shows itself.
+    /// The cache in which the master publishes its status.
     pub board: Arc<StatusCache>,
 }
 
-/// The runtime of the thread, on which the connections between masters are to be served.
+/// Builds the thread's runtime, which also serves the connections between masters.
 ///
 /// # Errors
-/// The kernel has no descriptors left.
+/// The process is out of file descriptors.
 pub fn runtime() -> io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
 }
 
-/// Starts the thread; what it ends with arrives on the receiver.
+/// Starts the thread. The receiver reports why it exited.
 ///
 /// # Errors
-/// The kernel has no thread left.
+/// The thread cannot be spawned.
 pub fn start(runtime: Runtime, parts: Parts) -> io::Result<oneshot::Receiver<End>> {
     let (tell, ended) = oneshot::channel();
     std::thread::Builder::new()
         .name("shoal-master".to_owned())
         .spawn(move || {
             let end = runtime.block_on(Machine::new(parts).run());
-            // Whoever does not wait for the end does not miss it.
+            // The receiver may have been dropped.
             drop(tell.send(end));
         })?;
     Ok(ended)
@@ -175,7 +176,7 @@ impl Machine {
     async fn run(mut self) -> End {
         self.perform().await;
         loop {
-            // Here the connections between masters have their turn, so that what was said is written.
+            // Lets the connections between masters write their queued messages.
             tokio::task::yield_now().await;
             self.evicted_events.clear();
             if let Some(end) = self.end.take() {
@@ -205,7 +206,7 @@ impl Machine {
         }
     }
 
-    /// Sleeps until something waits or the machine's deadline passes.
+    /// Sleeps until an input arrives or the next deadline passes.
     async fn wait(&mut self) -> (Option<Reply>, Option<Mail>) {
         if !self.pending_inputs.is_empty() {
             return (None, None);
@@ -225,7 +226,7 @@ impl Machine {
         }
     }
 
-    /// Steps everything that waits, within a bound, and the deadline if it has passed.
+    /// Steps a bounded batch of queued inputs, then `Wake` if the deadline has passed.
     fn take_all(&mut self, first: (Option<Reply>, Option<Mail>), now: Instant) -> u64 {
         let mut count = 0;
         if let Some(reply) = first.0 {
@@ -334,7 +335,7 @@ impl Machine {
                 Input::Kv { ask, request }
             }
             Mail::CountFilters(tell) => {
-                // Who asked may be gone.
+                // The caller may have stopped waiting.
                 drop(tell.send(self.master.filters()));
                 return;
             }
@@ -352,10 +353,10 @@ impl Machine {
         Ask(self.next_ask - 1)
     }
 
-    /// Does everything that the machine wants done.
+    /// Executes all pending outputs of the state machine.
     async fn perform(&mut self) {
         loop {
-            // The others hear of a long entry's commit before it is applied here, and apply it meanwhile.
+            // Send the commit before applying a long entry, so that all masters apply it at once.
             if !self.raft.is_empty() && self.master.next_applied() >= limits::LONG_ENTRY_BYTES {
                 self.send_raft();
                 tokio::task::yield_now().await;
@@ -415,7 +416,7 @@ impl Machine {
             Output::Answer { ask, answer } => {
                 if let Some(reply) = self.asks.remove(&ask) {
                     pass(Point::MasterAnswer);
-                    // An asker that is gone has no use for its answer.
+                    // The caller may have stopped waiting.
                     drop(reply.send(answer));
                     pass(Point::MasterAnswered);
                 }
@@ -447,8 +448,8 @@ impl Machine {
         }
     }
 
-    /// Tells agents what they are to be told, each all of it at once: its connection wakes once, and
-    /// writes once.
+    /// Queues messages that are grouped by agent, so that each connection wakes once and writes
+    /// once.
     fn send_to_agents(&mut self, messages: Vec<(Conn, MasterMessage)>) {
         for (conn, message) in messages {
             self.send_to_agent(conn, message);
@@ -495,7 +496,7 @@ impl Machine {
 
     fn subscribed(&mut self, conn: Conn, outcome: Result<Opened, Refused>) {
         if let Some(opened) = self.subscribing.remove(&conn) {
-            // A subscriber that is gone is noticed by its stream.
+            // If the subscriber has disconnected, its stream reports that.
             drop(opened.send(outcome));
         }
     }
@@ -516,14 +517,15 @@ impl Machine {
         }
     }
 
-    /// Serialises an image on a thread of its own; the machine asks for one at a time.
+    /// Serialises the state on a separate thread. The state machine requests one snapshot at a
+    /// time.
     fn serialise(&mut self, index: shoal_api::Index, image: Arc<shoal_master::State>) {
         let replies = self.replies.clone();
         let spawned = std::thread::Builder::new()
             .name("shoal-snapshot".to_owned())
             .spawn(move || {
                 let chunks = image.write();
-                // An error means that the machine has ended.
+                // An error means that the state machine has stopped.
                 drop(replies.send(Reply::SnapshotReady { index, chunks }));
             });
         if let Err(error) = spawned {
@@ -534,7 +536,7 @@ impl Machine {
     }
 }
 
-/// Logs who came into the quorum, got a vote, or left it.
+/// Logs the masters that joined the quorum, became voters or were removed.
 fn log_membership_changes(before: &Membership, after: &Membership) {
     for raft in after.members() {
         let (voted, votes) = (before.votes(raft), after.votes(raft));

@@ -1,8 +1,8 @@
-//! What the rest of the node puts before the master's thread, and how.
+//! The queues through which the rest of the node sends inputs to the master's thread.
 //!
-//! Two queues. The common one is bounded: whoever waits in it waits, which is the back-pressure of
-//! sockets and handlers. Replies of the disk have a queue of their own, so that the thread may wait
-//! for the disk without the disk waiting for the thread.
+//! The main queue is bounded. Senders wait while it is full, which applies back-pressure to sockets
+//! and handlers. Disk replies have a separate, unbounded queue, so that the thread can block on the
+//! disk without a deadlock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,131 +23,131 @@ use tokio::time::Instant;
 
 use crate::limits::{self, Bound};
 
-/// Takes the answer to a [`KvRequest`].
+/// The channel for the answer to a [`KvRequest`].
 pub type KvReply = oneshot::Sender<Result<shoal_kv::Outcome, Refused>>;
 
-/// Something for the machine.
+/// An input for the master's thread.
 #[derive(Debug)]
 pub enum Mail {
-    /// Another master says something.
+    /// A message from another master.
     Peer {
-        /// Who.
+        /// The sender's Raft id.
         from: RaftId,
-        /// Its node.
+        /// The sender's node id.
         node: NodeId,
-        /// What.
+        /// The decoded message.
         message: PeerMessage,
     },
     /// The connection from or to another master broke.
     PeerBroken(RaftId),
-    /// Somebody who is no master of the cluster forwards commands, and is answered here.
+    /// A peer opened a connection to forward commands. It may not be a master of the cluster.
     Guest {
-        /// Its made-up voter id.
+        /// The Raft id that it presents, which is made up if it is not a master.
         from: RaftId,
-        /// Where it is answered.
+        /// The queue for replies on that connection.
         out: mpsc::Sender<Bytes>,
     },
-    /// An agent's connection is there.
+    /// An agent has connected.
     SessionOpened {
-        /// Its number.
+        /// The id of the connection.
         conn: Conn,
         /// The negotiated protocol.
         protocol: Protocol,
-        /// Where it is told things.
+        /// The queue for messages to the agent.
         out: Outbound<MasterMessage>,
     },
-    /// An agent says something.
+    /// A message from an agent.
     Session {
-        /// On which connection.
+        /// The connection on which it arrived.
         conn: Conn,
-        /// What.
+        /// The decoded message.
         message: AgentMessage,
     },
-    /// An agent's connection is gone.
+    /// An agent's connection has closed.
     SessionClosed(Conn),
-    /// A framework wants a stream.
+    /// A framework subscribes to an event stream.
     Subscribe {
-        /// The number of its connection.
+        /// The id of the connection.
         conn: Conn,
-        /// Who, and of which agents it wants offers.
+        /// The framework's description, and the agents for which it wants offers.
         framework: Box<FrameworkUpdate>,
-        /// Told once.
+        /// Receives the result of the subscription.
         opened: oneshot::Sender<Result<Opened, Refused>>,
         /// The stream's notices.
         out: Outbound<Notice>,
     },
-    /// A framework's connection is gone.
+    /// A framework's connection has closed.
     StreamClosed(Conn),
-    /// Somebody wants something.
+    /// A read or write request.
     Request {
-        /// What.
+        /// The operation to perform.
         request: Box<Request>,
-        /// Told once.
+        /// Receives the answer.
         reply: oneshot::Sender<Answer>,
     },
     /// A request to the coordination store.
     Kv(Box<KvRequest>, KvReply),
-    /// Somebody counts the filters of declined offers, by role.
+    /// Requests the number of decline filters per role.
     CountFilters(oneshot::Sender<BTreeMap<Role, usize>>),
-    /// The gossip saw a change.
+    /// A membership event from gossip.
     Member(MemberEvent),
-    /// End in good order.
+    /// Requests a graceful shutdown.
     Shutdown,
 }
 
-/// A reply of the disk, or of whoever serialises for it.
+/// A result from the log thread or the snapshot thread.
 #[derive(Debug)]
 pub enum Reply {
     /// A batch is durable.
     Persisted(Ticket),
     /// A snapshot is durable.
     SnapshotSaved(Index),
-    /// An image is serialised.
+    /// A snapshot has been serialised.
     SnapshotReady {
-        /// Of the image.
+        /// The last entry that the snapshot covers.
         index: Index,
-        /// The snapshot.
+        /// The encoded state.
         chunks: Arc<[Bytes]>,
     },
-    /// No room.
+    /// The disk is full.
     DiskFull,
-    /// Room again.
+    /// The disk has free space again.
     DiskHasRoom,
-    /// The disk cannot be relied on: this master must stop.
+    /// A write failed for the given reason. This master must stop.
     DiskFailed(String),
 }
 
-/// What a subscription became.
+/// The result of a successful subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// Whose stream it is.
+    /// The subscribed framework.
     pub framework: FrameworkId,
-    /// For the header.
+    /// The stream id, for the response header.
     pub stream: StreamId,
 }
 
-/// The machine's end of a connection: a bounded queue. Dropped, the connection ends after what is
-/// queued.
+/// The state machine's end of a connection's bounded queue. Dropping it closes the connection after
+/// the queued items are sent.
 #[derive(Debug)]
 pub struct Outbound<T> {
     queue: mpsc::Sender<T>,
     give_up: Arc<Notify>,
     bound: Bound,
     sent: usize,
-    /// How many the other side had taken, and when it had last taken one, as seen here.
+    /// The number of items that the receiver has taken, and when it was last seen to make progress.
     taken: (usize, Instant),
     words: Backlog,
 }
 
-/// The connection's end.
+/// The receiving end of the queue, held by the task that writes to the connection.
 #[derive(Debug)]
 pub struct Inbound<T> {
-    /// What to send, in order; its end means "close after that".
+    /// The items to send, in order. When the channel ends, the connection should be closed.
     pub queue: mpsc::Receiver<T>,
     give_up: Arc<Notify>,
 }
 
-/// Both ends of a connection.
+/// Creates both ends of a connection's outgoing queue.
 pub fn connection<T>(bound: Bound) -> (Outbound<T>, Inbound<T>) {
     let (queue, queued) = mpsc::channel(bound.hard);
     let give_up = Arc::new(Notify::new());
@@ -167,8 +167,8 @@ pub fn connection<T>(bound: Bound) -> (Outbound<T>, Inbound<T>) {
 }
 
 impl<T> Outbound<T> {
-    /// Queues one more. False if the other side does not keep up, or is gone: the connection then
-    /// ends at once.
+    /// Queues an item. Returns false, and aborts the connection, if the receiver is too slow or has
+    /// been dropped.
     pub fn send(&mut self, item: T) -> bool {
         let queued = !self.is_stuck() && self.queue.try_send(item).is_ok();
         if queued {
@@ -179,13 +179,14 @@ impl<T> Outbound<T> {
         queued
     }
 
-    /// Whether there is room for a message between a framework and an executor, which takes it from here on.
+    /// Reserves backlog space for a message between a framework and an executor. Returns false if
+    /// there is none.
     pub fn has_room_for(&self, words: &mut Words) -> bool {
         let held = self.words.hold(std::mem::take(&mut words.data));
         held.map(|data| words.data = data).is_some()
     }
 
-    /// Whether much waits, and nothing was taken for long.
+    /// Whether the queue is at its soft limit and the receiver has taken nothing for `UNREAD`.
     fn is_stuck(&mut self) -> bool {
         let waiting = self.bound.hard - self.queue.capacity();
         if waiting < self.bound.soft {
@@ -201,13 +202,13 @@ impl<T> Outbound<T> {
 }
 
 impl<T> Inbound<T> {
-    /// Told when the connection is to end at once.
+    /// Returns a signal that fires when the connection must close immediately.
     pub fn give_up(&self) -> Arc<Notify> {
         Arc::clone(&self.give_up)
     }
 }
 
-/// Puts things before the machine. Cheap to clone.
+/// Sends inputs to the state machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Mailbox {
     mail: mpsc::Sender<Mail>,
@@ -220,17 +221,17 @@ pub struct Mailbox {
     pub(crate) record_writers: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The machine's side.
+/// The receiving ends of the state machine's queues.
 #[derive(Debug)]
 pub struct Waiting {
-    /// The common queue.
+    /// The main queue.
     pub mail: mpsc::Receiver<Mail>,
-    /// Of the disk. Not bounded by itself: each reply answers one order, and orders are bounded by
-    /// [`limits::DISK_REQUESTS`].
+    /// Replies from the disk. The channel is unbounded, but each reply answers one request, and
+    /// [`limits::DISK_REQUESTS`] bounds those.
     pub replies: mpsc::UnboundedReceiver<Reply>,
 }
 
-/// A mailbox, the disk's way in, and what waits in both.
+/// Creates a mailbox, the sender for disk replies, and the receivers of both.
 pub fn mailbox() -> (Mailbox, mpsc::UnboundedSender<Reply>, Waiting) {
     let (mail, waiting) = mpsc::channel(limits::MACHINE_QUEUE);
     let (reply, replies) = mpsc::unbounded_channel();
@@ -265,18 +266,19 @@ impl Mailbox {
         }
     }
 
-    /// A number for a connection, never used again.
+    /// Allocates a unique connection id.
     pub fn conn(&self) -> Conn {
         Conn(self.conns.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Puts something before the machine; waits while its queue is full. False if it has ended.
+    /// Queues an input, and waits while the queue is full. Returns false if the state machine has
+    /// stopped.
     pub async fn send(&self, mail: Mail) -> bool {
         self.mail.send(mail).await.is_ok()
     }
 
-    /// Asks the machine. One that has ended takes nothing; one that does not answer in time may have done what
-    /// it was asked for.
+    /// Sends a request and waits for its answer. `Unavailable` means that the state machine has
+    /// stopped and did not receive it. After `Unanswered`, the request may have taken effect.
     pub async fn ask(&self, request: Request) -> Answer {
         if self.is_read_only
             && !matches!(
@@ -327,7 +329,7 @@ impl Mailbox {
         answer.unwrap_or(Err(Refused::Unanswered))
     }
 
-    /// How many filters of declined offers stand, by role. Only a leader has any.
+    /// The number of active decline filters per role. Only the leader has any.
     pub async fn filters(&self) -> BTreeMap<Role, usize> {
         let (tell, told) = oneshot::channel();
         let asking = async {

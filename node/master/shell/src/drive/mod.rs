@@ -1,8 +1,7 @@
-//! The drive of the master's machine: its thread, and everything that goes in and out of it.
+//! Drives the master's state machine: its thread, its inputs and its outputs.
 //!
-//! What lives here moves inputs and outputs between the machine and the world, and decides nothing.
-//! What deliberately does not: the agent's drive (`executor`), the gossip's (`gossip`), and HTTP
-//! (`api`).
+//! This module performs IO and makes no decisions. The agent runtime, the gossip driver and the
+//! HTTP API are in other crates.
 
 mod addresses;
 mod disk;

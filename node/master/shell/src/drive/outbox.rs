@@ -1,7 +1,8 @@
-//! What agents are to be told, until it is handed to their connections.
+//! Batches outgoing messages to agents, for up to 20 ms under load.
 //!
-//! A write to a connection costs about as much as the launch that it carries. While entry after entry has something for
-//! many agents, letters therefore wait a moment for the next ones. Nothing waits on a master that is not so busy.
+//! A write to a connection costs about as much as the launch that it carries. While consecutive
+//! entries produce messages for many agents, the outbox delays them briefly to combine the writes.
+//! Under light load it delays nothing.
 
 use shoal_api::Instant;
 use shoal_api::session::MasterMessage;
@@ -9,13 +10,13 @@ use shoal_master::Conn;
 
 use crate::limits::{MANY_AGENTS, OUTBOX_MESSAGES, OUTBOX_PAUSE};
 
-/// Letters in the order in which they were written.
+/// The pending messages to agents.
 #[derive(Debug, Default)]
 pub struct Outbox {
     waiting: Vec<(Conn, MasterMessage)>,
-    /// The end of the pause after many agents were told something.
+    /// The end of the pause that follows a batch for many agents.
     pause: Instant,
-    /// What waits is for many, and waits for that.
+    /// Whether the pending messages are for many agents, and so wait until `pause`.
     is_held: bool,
 }
 
@@ -24,12 +25,12 @@ impl Outbox {
         self.waiting.push((conn, message));
     }
 
-    /// When what is held has to go.
+    /// When the held messages must be sent.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.is_held.then_some(self.pause)
     }
 
-    /// What is to go at this moment; those of each agent together, and in order.
+    /// Takes the messages that are due. They are grouped by agent, and keep their order per agent.
     pub fn due(&mut self, now: Instant) -> Vec<(Conn, MasterMessage)> {
         let pauses = now < self.pause && self.waiting.len() < OUTBOX_MESSAGES;
         if !self.is_held {
@@ -45,7 +46,7 @@ impl Outbox {
         self.all()
     }
 
-    /// All of them, in the same way.
+    /// Takes all messages, grouped as in [`Outbox::due`].
     pub fn all(&mut self) -> Vec<(Conn, MasterMessage)> {
         self.is_held = false;
         self.waiting.sort_by_cached_key(|(conn, _)| *conn);
@@ -70,7 +71,7 @@ mod tests {
             write(&mut outbox, agents);
             assert_eq!(outbox.due(now).len(), agents);
         }
-        // Nothing overtakes what waits.
+        // A later message does not overtake held ones.
         for agents in [MANY_AGENTS, 1] {
             write(&mut outbox, agents);
             assert!(outbox.due(now).is_empty());

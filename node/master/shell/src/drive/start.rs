@@ -1,4 +1,5 @@
-//! Starts and ends a master: reads its log, makes the machine, wires sockets, disk and gossip to it.
+//! Starts and stops a master: reads its log, creates the state machine, and connects it to sockets,
+//! the disk and gossip.
 
 use std::io;
 use std::path::Path;
@@ -26,28 +27,28 @@ use super::{feed, inbound};
 use crate::limits;
 use crate::status_cache::StatusCache;
 
-/// What a master is made of.
+/// The inputs of [`start`].
 #[derive(Debug)]
 pub struct MasterParts<'a> {
-    /// Its settings.
+    /// The master's settings.
     pub settings: MasterSettings,
-    /// Its node.
+    /// The node's identity on peer connections.
     pub me: &'a Identity,
-    /// Of all chance in the machine.
+    /// The seed of the state machine's RNG.
     pub seed: u64,
-    /// Its cluster.
+    /// The cluster that the master belongs to.
     pub found: Found,
-    /// Its folder.
+    /// The node's data directory.
     pub data: &'a mut DataDirectory,
-    /// Where it shows itself.
+    /// The cache in which the master publishes its status.
     pub board: Arc<StatusCache>,
     /// Connections to the peer port.
     pub connections: mpsc::Receiver<Connection>,
-    /// What changes among the members.
+    /// Membership changes from gossip.
     pub changes: mpsc::Receiver<Change>,
-    /// The members.
+    /// The source of the member list.
     pub gossip: Gossip,
-    /// Where connections of agents are waited for.
+    /// The requests that wait for an agent to open a tunnel.
     pub tunnels: Tunnels,
     /// Receives the connections for the security services.
     pub security: mpsc::Sender<Connection>,
@@ -62,7 +63,7 @@ pub struct MasterParts<'a> {
 /// A running master.
 #[derive(Debug)]
 pub struct Running {
-    /// To put things before it.
+    /// Sends inputs to the master.
     pub mailbox: Mailbox,
     ended: oneshot::Receiver<End>,
 }
@@ -70,7 +71,7 @@ pub struct Running {
 /// Starts a master on the current runtime.
 ///
 /// # Errors
-/// Its log cannot be relied on, or the kernel has no thread left.
+/// The log is damaged or incomplete, or the thread cannot be started.
 pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
     let MasterParts { settings, me, .. } = parts;
     let (mailbox, replies, waiting) = mailbox();
@@ -149,10 +150,12 @@ fn clear_obsolete_halt(data: &DataDirectory) {
 }
 
 impl Running {
-    /// Waits until the end is wanted, hands over what can be handed over, and stops.
+    /// Waits for the stop signal, then shuts the master down gracefully, which hands over its
+    /// leadership.
     ///
     /// # Errors
-    /// The machine halted: that is written down in `folder`, and the next start refuses.
+    /// The master halted, cannot read the ledger, or panicked. A halt is recorded in `folder`, and
+    /// blocks the next start.
     pub async fn until_stopped(mut self, folder: &Path, mut stop: Stop) -> Result<(), Failure> {
         let end = tokio::select! {
             end = &mut self.ended => end,

@@ -1,8 +1,8 @@
-//! Connections that agents open to this master when it wants to ask them something: about files, processes,
-//! commands. Agents are never dialled, so that they may stand behind anything that lets them out.
+//! Reverse connections over which this master sends HTTP requests to agents, for files, processes
+//! and commands. Masters never dial agents, so agents work behind NAT and firewalls.
 //!
-//! The wish goes by the agent's session, with a number that nobody guesses; the agent dials, says the number,
-//! and then answers HTTP. What deliberately does not live here: what is asked, and who may ask it.
+//! The master requests a tunnel over the agent's session, with a random number. The agent connects,
+//! sends that number, and then serves HTTP. Callers define and authorize the requests.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -23,16 +23,16 @@ use tokio::time::{Instant, timeout};
 use crate::drive::mailbox::Mailbox;
 use crate::limits;
 
-/// Why an agent cannot be asked.
+/// Why a request did not reach an agent.
 #[derive(Debug, thiserror::Error)]
 pub enum TunnelError {
-    /// It did not call.
+    /// The agent did not connect in time.
     #[error("agent {0} cannot be reached: it opened no connection")]
     Silent(AgentId),
-    /// Too many wait for theirs.
+    /// Too many requests are waiting for a tunnel.
     #[error("too many requests are waiting for agents; try again in a moment")]
     Busy,
-    /// It called, and then the connection broke.
+    /// The agent connected, and then the connection failed.
     #[error("the connection to agent {0} failed: {1}")]
     Broken(AgentId, hyper::Error),
 }
@@ -42,7 +42,7 @@ pub trait RequestBody: Body<Data: Send, Error: Error + Send + Sync> + Send + 'st
 
 impl<B: Body<Data: Send, Error: Error + Send + Sync> + Send + 'static> RequestBody for B {}
 
-/// Those who wait for a connection, by the number that it has to say.
+/// The requests that wait for a tunnel, by the number that the agent must send.
 type Waiting = BTreeMap<u128, oneshot::Sender<Arrival>>;
 
 /// A connection, and the node in its certificate if it has one.
@@ -51,13 +51,13 @@ type Arrival = (Stream, Option<NodeId>);
 /// The tunnels of one master. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Tunnels {
-    /// How agents reach this node.
+    /// The peer address at which agents reach this node.
     here: HostPort,
     waiting: Arc<Mutex<Waiting>>,
 }
 
 impl Tunnels {
-    /// Of a master with this peer address.
+    /// Creates the tunnels of the master with this peer address.
     pub fn new(here: HostPort) -> Tunnels {
         Tunnels {
             here,
@@ -65,9 +65,9 @@ impl Tunnels {
         }
     }
 
-    /// An agent called.
+    /// Hands an agent's incoming connection to the request that waits for it.
     pub async fn arrived(&self, mut connection: Connection) {
-        // It says its number at once.
+        // The first frame is the tunnel's number.
         let first = timeout(limits::PEER_HANDSHAKE, connection.reader.next()).await;
         let Ok(Ok(Some(number))) = first else {
             return;
@@ -77,7 +77,7 @@ impl Tunnels {
         let certificate = connection.peer.certificate.as_ref();
         let node = certificate.map(|info| info.identity.node);
         if let (Some(waits), Ok(stream)) = (waits, connection.into_stream()) {
-            // Who has given up closes it by this.
+            // If the request was cancelled, this closes the connection.
             drop(waits.send((stream, node)));
         }
     }
@@ -86,7 +86,8 @@ impl Tunnels {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks an agent. One that changes its master meanwhile is told again.
+    /// Sends an HTTP request to an agent. The tunnel is requested repeatedly, in case the agent
+    /// moves to another master meanwhile.
     ///
     /// # Errors
     /// [`TunnelError`].
@@ -115,7 +116,7 @@ impl Tunnels {
             }
             waiting.insert(number, send);
         }
-        // Whoever is cancelled waits no more, too.
+        // Removes the entry even if this future is cancelled.
         let _guard = WaitGuard(self, number);
         let tunnel = Tunnel {
             to: self.here.clone(),
@@ -125,7 +126,7 @@ impl Tunnels {
         while Instant::now() < deadline {
             let tunnel = tunnel.clone();
             let told = shoal_master::Request::OpenTunnel { agent, tunnel };
-            // What counts is that the agent comes.
+            // The answer is irrelevant: only the agent's connection proves success.
             let _told = master.ask(told).await;
             if let Ok(Ok((stream, node))) = timeout(limits::TUNNEL_RESEND, &mut stream).await {
                 if let Some(node) = node
@@ -149,7 +150,7 @@ async fn runs_on(master: &Mailbox, agent: AgentId, node: NodeId) -> bool {
     matches!(answer, Answer::State(view) if view.state.offers.agent_of(node) == Some(agent))
 }
 
-/// Speaks HTTP on a stream until either side has had enough.
+/// Starts an HTTP/1 client on a stream. It runs until either side closes the connection.
 async fn start_http_client<B: RequestBody>(stream: Stream) -> Result<SendRequest<B>, hyper::Error> {
     let (asker, connection) = handshake(TokioIo::new(stream)).await?;
     tokio::spawn(async move {
@@ -160,7 +161,7 @@ async fn start_http_client<B: RequestBody>(stream: Stream) -> Result<SendRequest
     Ok(asker)
 }
 
-/// A place among those who wait.
+/// Removes a waiting request from the table when dropped.
 struct WaitGuard<'a>(&'a Tunnels, u128);
 
 impl Drop for WaitGuard<'_> {

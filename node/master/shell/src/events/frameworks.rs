@@ -1,7 +1,8 @@
-//! What each framework did and was told, by the names that Mesos' metrics have for it.
+//! Counts each framework's calls and events, under the names of Mesos' metrics.
 //!
-//! Counted from events, as the rest of the tally, and so of the whole cluster. What leaves no event is counted where it
-//! passes: by the master that hears the call, or that holds the stream. Updates that are told again are not counted.
+//! Most counts come from ledger events, so they cover the whole cluster. Activity without a ledger
+//! event is counted only by the master that receives the call or holds the stream. Resent updates
+//! are not counted.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +14,7 @@ use shoal_mesos::proto::v1::scheduler::call::Type;
 use shoal_offers::limits::COMPLETED_FRAMEWORKS;
 use shoal_offers::{Operated, RemovalCause};
 
-/// What is counted; each has a name in `NAMES`, in this order.
+/// A counted call, event or operation. `NAMES` lists their metric names in the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
     /// SUBSCRIBE; the other calls follow.
@@ -46,12 +47,12 @@ pub enum Activity {
     RescindInverseOffer,
     MessageEvent,
     Error,
-    /// One offer of OFFERS; what became of it follows.
+    /// One offer in an OFFERS event; the outcomes of offers follow.
     OffersSent,
     OffersAccepted,
     OffersDeclined,
     OffersRescinded,
-    /// A task by LAUNCH.
+    /// A task started by LAUNCH.
     Launch,
     /// LAUNCH_GROUP.
     LaunchGroup,
@@ -95,7 +96,7 @@ const NAMES: [&str; 34] = [
 ];
 
 impl Activity {
-    /// A call that leaves no event.
+    /// The activity for a call that produces no ledger event.
     pub fn of_call(kind: Type) -> Option<Activity> {
         match kind {
             Type::AcceptInverseOffers => Some(Activity::AcceptInverseOffers),
@@ -119,7 +120,7 @@ impl Activity {
         }
     }
 
-    /// What a framework is told, and no event says so.
+    /// The activity for a notice that has no ledger event.
     pub fn of_notice(notice: &Notice) -> Option<Activity> {
         match notice {
             Notice::Heartbeat => Some(Activity::Heartbeat),
@@ -128,12 +129,12 @@ impl Activity {
             Notice::Words { .. } => Some(Activity::MessageEvent),
             Notice::Error(_) => Some(Activity::Error),
             Notice::ExecutorEnded { .. } => Some(Activity::Failure),
-            // What is to be acknowledged has its event.
+            // An update that needs an acknowledgement is counted from its ledger event.
             Notice::Update(status) => {
                 let answers = status.reason == Some(Reason::Reconciliation);
                 (answers && status.update.is_none()).then_some(Activity::Update)
             }
-            // Without an update it is an answer, or the refusal of an operation.
+            // Without an update id, it answers a reconciliation or rejects an operation.
             Notice::Operation(status) => {
                 let answers = status.update.is_none() && status.state != OperationState::Error;
                 answers.then_some(Activity::UpdateOperationStatus)
@@ -147,27 +148,28 @@ impl Activity {
     }
 }
 
-/// Of all frameworks that are there.
+/// The counts of all frameworks.
 #[derive(Clone, Debug, Default)]
 pub struct Frameworks {
-    /// How many agents were lost, which all that have a stream are told.
+    /// The number of lost agents. Every subscribed framework is notified of each.
     lost: u64,
     by_id: BTreeMap<FrameworkId, FrameworkCounts>,
     /// The final counts of as many removed frameworks as the ledger remembers, oldest first.
     completed: VecDeque<(FrameworkId, FrameworkCounts)>,
-    /// What this master noted itself, of all that ever were there.
+    /// The activity that this master recorded locally, summed over all frameworks, even removed
+    /// ones.
     noted: FrameworkCounts,
 }
 
-/// Of one framework.
+/// The counts of one framework.
 #[derive(Clone, Copy, Debug)]
 struct FrameworkCounts {
     activities: [u64; NAMES.len()],
     /// In the order of [`OperationKind::ALL`].
     operations: [u64; OperationKind::ALL.len()],
-    /// The agents that were lost while it had a stream, as far as that has ended.
+    /// The agents lost during its past subscriptions.
     failures: u64,
-    /// How many were lost when it got the stream that it has.
+    /// The value of `Frameworks::lost` when its current subscription began.
     since: Option<u64>,
 }
 
@@ -183,7 +185,7 @@ impl Default for FrameworkCounts {
 }
 
 impl Frameworks {
-    /// Counts what an entry did.
+    /// Counts the events of one entry.
     pub fn take(&mut self, events: &[Event]) {
         let same = |one: &Event, next: &Event| one.what.framework() == next.what.framework();
         for run in events.chunk_by(same) {
@@ -193,7 +195,7 @@ impl Frameworks {
                 continue;
             };
             if !self.by_id.contains_key(id) {
-                // What ended tasks of a removed framework do is nobody's.
+                // Ignore late events about the tasks of a removed framework.
                 if !run.iter().any(|event| implies_registered(&event.what)) {
                     continue;
                 }
@@ -207,7 +209,7 @@ impl Frameworks {
             for event in run {
                 own.take(&event.what, self.lost);
             }
-            // Its tasks are told to end after that.
+            // The kills of its tasks follow the removal, so check the whole run.
             if run
                 .iter()
                 .any(|event| matches!(event.what, EventKind::FrameworkRemoved { .. }))
@@ -220,7 +222,8 @@ impl Frameworks {
         }
     }
 
-    /// Counts what leaves no event, of a framework that is there.
+    /// Counts an activity that has no ledger event. For an unknown framework, only the total
+    /// changes.
     pub fn note(&mut self, id: &FrameworkId, activity: Activity) {
         self.noted.count(activity, 1);
         if let Some(own) = self.by_id.get_mut(id) {
@@ -228,12 +231,12 @@ impl Frameworks {
         }
     }
 
-    /// How often this master noted something, whoever it was about.
+    /// How often this master has recorded an activity, for all frameworks together.
     pub fn noted(&self, activity: Activity) -> u64 {
         self.noted.activities[activity as usize]
     }
 
-    /// Begins anew, as entries were not seen, among them ends of frameworks.
+    /// Resets the counts of active frameworks, because skipped entries may have removed some.
     pub fn forget(&mut self) {
         self.by_id.clear();
     }
@@ -263,7 +266,7 @@ impl Frameworks {
     }
 }
 
-/// Whether every framework is told that an agent is lost.
+/// Whether the event reports a lost agent to every framework.
 fn is_agent_loss(what: &EventKind) -> bool {
     matches!(
         what,
@@ -273,7 +276,7 @@ fn is_agent_loss(what: &EventKind) -> bool {
     )
 }
 
-/// Whether it happens to frameworks that are there only.
+/// Whether the event occurs only for a registered framework.
 fn implies_registered(what: &EventKind) -> bool {
     matches!(
         what,

@@ -1,6 +1,6 @@
-//! Recent events of the ledger, as the master on this node told them: bounded in number and bytes.
+//! A buffer of the ledger events that this master recently applied, bounded in count and bytes.
 //!
-//! The machine's thread puts in, handlers take out; an entry's events are shared, never copied.
+//! The state machine's thread writes and handlers read. An entry's events are shared, not copied.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -14,16 +14,16 @@ use super::frameworks::Activity;
 use super::tally::Tally;
 use crate::limits;
 
-/// The ring.
+/// The event buffer.
 ///
 /// # Invariants
 /// - indexes ascend, and all are above `forgotten`;
-/// - more than [`limits::EVENTS_KEPT`] events or [`limits::EVENTS_KEPT_BYTES`] are there only if they
-///   are of one entry.
+/// - only a single entry may exceed [`limits::EVENTS_KEPT`] events or
+///   [`limits::EVENTS_KEPT_BYTES`].
 #[derive(Debug)]
 pub struct Ring {
     kept: Mutex<Kept>,
-    /// The newest entry; told only while somebody listens.
+    /// The index of the newest entry. [`Ring::put`] updates it only while there are subscribers.
     newest: watch::Sender<Index>,
 }
 
@@ -32,17 +32,17 @@ struct Kept {
     entries: VecDeque<(Arc<EntryEvents>, usize)>,
     events: usize,
     bytes: usize,
-    /// What this entry and those before it did is not known here, or not any more.
+    /// The events of this entry and all earlier ones were evicted or never seen.
     forgotten: Index,
-    /// Of everything that was ever put in.
+    /// The counts of all events ever added.
     tally: Tally,
 }
 
-/// The position asked for is not kept any more.
+/// The requested position has been evicted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("events before {oldest} are no longer retained")]
 pub struct Gone {
-    /// Where to begin.
+    /// The oldest position that can be read.
     pub oldest: Position,
 }
 
@@ -56,7 +56,8 @@ impl Default for Ring {
 }
 
 impl Ring {
-    /// Takes in what an entry did. The oldest make room, and come back: to free them takes a while.
+    /// Adds the events of an entry. Returns the evicted entries, so that the caller can free them
+    /// later: that is slow.
     pub fn put(&self, entry: EntryEvents) -> Vec<Arc<EntryEvents>> {
         let index = entry.index;
         let size = entry.events.iter().map(weight).sum();
@@ -78,7 +79,7 @@ impl Ring {
         oldest
     }
 
-    /// Forgets everything: what the entries up to this one did will not be told.
+    /// Clears the buffer, and marks the events up to `through` as unavailable.
     pub fn skip(&self, through: Index) {
         let mut kept = self.lock();
         let mut tally = std::mem::take(&mut kept.tally);
@@ -92,7 +93,7 @@ impl Ring {
         self.newest.send_replace(through);
     }
 
-    /// Is told of every entry from here on.
+    /// Subscribes to the index of the newest entry.
     pub fn listen(&self) -> watch::Receiver<Index> {
         self.newest.subscribe()
     }
@@ -100,7 +101,7 @@ impl Ring {
     /// The entries that have events at or after a position, oldest first, at most `most`.
     ///
     /// # Errors
-    /// [`Gone`] if some of what is asked for is not kept.
+    /// [`Gone`] if some of the requested events have been evicted.
     pub fn read(&self, from: Position, most: usize) -> Result<Vec<Arc<EntryEvents>>, Gone> {
         let kept = self.lock();
         if from.index <= kept.forgotten {
@@ -114,12 +115,12 @@ impl Ring {
         Ok(found.map(|(entry, _)| Arc::clone(entry)).collect())
     }
 
-    /// Counts something of a framework that is in no event.
+    /// Counts a framework's activity that has no ledger event.
     pub fn note(&self, framework: &FrameworkId, activity: Activity) {
         self.lock().tally.note(framework, activity);
     }
 
-    /// How often things happened since this process started.
+    /// The event counts since this process started.
     pub fn tally(&self) -> Tally {
         self.lock().tally.clone()
     }
@@ -160,7 +161,8 @@ pub fn start_of(index: Index) -> Position {
     Position { index, number: 0 }
 }
 
-/// About what an event costs, in bytes. Ids are shared with the ledger's rows, messages may not be.
+/// The approximate size of an event in bytes. Ids are shared with the ledger's rows, but messages
+/// may not be.
 fn weight(event: &Event) -> usize {
     let more = match &event.what {
         EventKind::TaskRefused { message, task, .. } => message.len() + task.len(),
@@ -208,7 +210,7 @@ fn weight(event: &Event) -> usize {
     size_of::<Event>() + more
 }
 
-/// Of how many ranges and words resources consist.
+/// The number of scalars, ranges and set items in the resources.
 fn pieces(resources: &Resources) -> usize {
     let of_one = |resource: &Resource| match &resource.value {
         Value::Scalar(_) => 1,

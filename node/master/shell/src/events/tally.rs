@@ -1,8 +1,8 @@
-//! How often things happened, by the names that Mesos' metrics have for them.
+//! Counts cluster events under the names of Mesos' metrics.
 //!
-//! Counted from the ledger's events as this master applies them, so that every master tells of the whole
-//! cluster, and since its process started; what is in no event, by the master where it passes. What deliberately does
-//! not live here: what can be counted in the ledger itself at any time.
+//! The counts come from the ledger events that this master has applied since its process started,
+//! so every master reports the whole cluster. Activity without an event is counted only by the
+//! master that handles it. Values that can be derived from the current ledger are not kept here.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use shoal_offers::RemovalCause;
 
 use super::frameworks::{Activity, Frameworks};
 
-/// An end of tasks: in which state, who said so, why.
+/// The state, source and reason of a terminal task status.
 type End = (&'static str, &'static str, &'static str);
 
-/// The counts.
+/// The event counts of one master.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     agents: Agents,
@@ -28,7 +28,7 @@ pub struct Tally {
     frameworks: Frameworks,
 }
 
-/// How many operations of each kind were done and refused.
+/// The numbers of applied and of refused operations, per kind.
 type Operations = BTreeMap<OperationKind, [u64; 2]>;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,7 +41,7 @@ struct Agents {
     gone: u64,
 }
 
-/// Calls of frameworks that the ledger carried out.
+/// The framework calls that the ledger has applied.
 #[derive(Clone, Copy, Debug, Default)]
 struct Calls {
     registered: u64,
@@ -56,7 +56,7 @@ struct Calls {
 }
 
 impl Tally {
-    /// Counts what an entry did.
+    /// Counts the events of one entry.
     pub fn take(&mut self, events: &[Event]) {
         let offers = |event: &Event| matches!(event.what, EventKind::OfferMade(_));
         self.allocations += u64::from(events.iter().any(offers));
@@ -68,12 +68,12 @@ impl Tally {
         self.frameworks.take(events);
     }
 
-    /// Counts something of a framework that is in no event.
+    /// Counts a framework's activity that has no ledger event.
     pub fn note(&mut self, id: &FrameworkId, activity: Activity) {
         self.frameworks.note(id, activity);
     }
 
-    /// Begins anew with what is counted by framework, as entries were not seen.
+    /// Resets the per-framework counts after entries were skipped.
     pub fn forget_frameworks(&mut self) {
         self.frameworks.forget();
     }
@@ -148,17 +148,18 @@ impl Tally {
         })
     }
 
-    /// How often the allocator gave something away: each time is one entry.
+    /// The number of entries that made offers.
     pub fn allocations(&self) -> u64 {
         self.allocations
     }
 
-    /// What a framework did and was told, by Mesos' names.
+    /// A framework's calls and events, under their Mesos names.
     pub fn framework(&self, id: &FrameworkId) -> Vec<(String, u64)> {
         self.frameworks.named(id)
     }
 
-    /// Operations by kind and state. Each is done or refused when its accept is applied, so that none ever waits.
+    /// Operations by kind and state. None is ever pending, because each is applied or refused
+    /// together with its accept.
     fn operations(&self) -> Vec<(String, u64)> {
         let none = [
             "pending",

@@ -40,9 +40,9 @@ pub struct Channels {
 pub struct Channel {
     /// Its name, and what it receives.
     pub record: ChannelRecord,
-    /// How it is reached.
+    /// Where its messages are delivered.
     pub destination: Destination,
-    /// How it is put.
+    /// Its message templates.
     pub templates: Templates,
 }
 
@@ -52,34 +52,34 @@ impl std::fmt::Debug for Channel {
     }
 }
 
-/// How a channel is reached.
+/// Where and how a channel delivers its messages.
 #[derive(Clone, Debug)]
 pub enum Destination {
-    /// By HTTP.
+    /// An HTTP POST request.
     Post {
-        /// Where.
+        /// The request's URL.
         url: Uri,
-        /// In which form.
+        /// The format of the body.
         form: PostForm,
     },
-    /// By mail.
+    /// An email.
     Mail(MailWay),
-    /// By a program of this machine.
+    /// A shell command on this machine.
     Command(String),
-    /// By a GET request without content.
+    /// An HTTP GET request without a body.
     Heartbeat(Uri),
 }
 
-/// What is posted.
+/// The format of a POST request's body.
 #[derive(Clone, Debug)]
 pub enum PostForm {
-    /// All that is known, as JSON, signed with a secret if there is one.
+    /// The notification as JSON, signed with the secret if there is one.
     Webhook(Option<String>),
     /// A chat message.
     Chat(Chat),
 }
 
-/// By which server, from whom, to whom.
+/// The SMTP server, sender and default recipients of a mail channel.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MailWay {
@@ -87,7 +87,7 @@ pub struct MailWay {
     pub server: String,
     /// The sender.
     pub from: String,
-    /// Who gets what is told of jobs without an owner.
+    /// The recipients of notifications that have no owner.
     #[serde(default)]
     pub to: Vec<String>,
 }
@@ -133,7 +133,7 @@ struct Entry {
 }
 
 impl Channels {
-    /// What the controllers need to know of them.
+    /// The channels' records, for the controllers.
     pub fn records(&self) -> Vec<ChannelRecord> {
         self.list.iter().map(|it| it.record.clone()).collect()
     }
@@ -157,7 +157,7 @@ impl Channels {
     /// Reads the file.
     ///
     /// # Errors
-    /// What is wrong with it, for people; never a secret.
+    /// The file is unreadable or invalid. The message contains no credentials.
     pub fn read(file: &Path) -> Result<Channels, String> {
         Channels::parse(&credentials::read(file)?)
             .map_err(|why| format!("{}: {why}", file.display()))
@@ -187,7 +187,7 @@ impl Channels {
 /// Validates a definition in JSON, and returns its record without a revision.
 ///
 /// # Errors
-/// What is wrong with it. The message contains no credentials.
+/// The definition is invalid. The message contains no credentials.
 pub fn encrypt(json: &[u8], key: &ClusterKey) -> Result<ChannelRecord, String> {
     if json.len() > NOTIFY_DEFINITION_BYTES {
         return Err(format!(
@@ -230,7 +230,7 @@ fn stored(json: &[u8]) -> Result<Channel, String> {
     channel(entry)
 }
 
-/// Its templates, as far as its way has something to put in words.
+/// Parses a channel's templates, and rejects those that its destination does not support.
 fn templates(entry: &Entry) -> Result<Templates, String> {
     let is_for_people = entry.slack.is_some() || entry.mattermost.is_some() || entry.mail.is_some();
     let out_of_place = [
@@ -360,7 +360,7 @@ fn event(name: &str) -> Result<&'static str, String> {
     found.ok_or_else(|| format!("event '{name}' must be one of {}", all.join(", ")))
 }
 
-/// A URL may hold a secret, which no message repeats.
+/// Parses an HTTP URL. Errors omit it, because it may contain a secret.
 fn address(url: &str) -> Result<Uri, String> {
     let uri: Uri = url.parse().map_err(|_| "the URL is invalid".to_owned())?;
     match (uri.scheme_str(), uri.host()) {

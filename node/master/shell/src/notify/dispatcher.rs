@@ -164,7 +164,7 @@ async fn deliver(channel: &Channel, known: &Value) -> Result<(), String> {
     }
 }
 
-/// As `sha256=HEX`: HMAC-SHA256 of the body, by the secret.
+/// The HMAC-SHA256 of the body under the secret, as `sha256=HEX`.
 fn sign(secret: &str, body: &[u8]) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let digits = hmac::sign(&key, body);
@@ -176,7 +176,7 @@ fn sign(secret: &str, body: &[u8]) -> String {
     format!("sha256={digits}")
 }
 
-/// Runs a program of this machine, which gets the document on its standard input.
+/// Runs a shell command with the document on its standard input.
 async fn command(line: &str, document: &[u8]) -> Result<(), String> {
     let mut child = scripts::shell(line)
         .stdout(Stdio::null())
@@ -184,10 +184,11 @@ async fn command(line: &str, document: &[u8]) -> Result<(), String> {
         .kill_on_drop(true)
         .spawn()
         .map_err(|error| format!("cannot run the command: {error}"))?;
-    // Whatever it started ends with it if it takes too long: this goes before the child, which has its number till then.
+    // Kills the whole process group on a timeout. It is dropped before `child`, so the pid cannot
+    // have been reused.
     let group = Group::of(&child);
     if let Some(mut input) = child.stdin.take() {
-        // A program need not read what it is given.
+        // The command need not read its input.
         let _unread = input.write_all(document).await;
     }
     let status = child.wait().await;
@@ -238,7 +239,7 @@ mod tests {
             ended = command(&line, b"") => panic!("{ended:?}"),
             begun = begun => begun.unwrap(),
         }
-        // A pipe ends when nobody has it open any more.
+        // The pipe reaches EOF only when all its writers have exited.
         let read = timeout(Duration::from_secs(30), reader).await;
         assert_eq!(read.unwrap().unwrap(), "begun\n");
     }

@@ -1,4 +1,4 @@
-//! What people read: one text for all, and all that is known for programs; and the words that a channel has for it.
+//! Builds the JSON document of a job's notification, and renders it with a channel's templates.
 
 use serde_json::{Value, json};
 use shoal_api::job::News;
@@ -7,29 +7,29 @@ use shoal_builtin::jobs::{LetterRow, OutputRow};
 
 use super::template::{JsonTemplate, Template};
 
-/// How a channel puts it; as others do where it says nothing.
+/// A channel's templates. A missing one selects the default format.
 #[derive(Clone, Debug, Default)]
 pub struct Templates {
-    /// The first line.
+    /// The subject line.
     pub subject: Option<Template>,
-    /// What people read.
+    /// The human-readable message.
     pub text: Option<Template>,
-    /// What programs get.
+    /// The JSON body for webhooks and commands.
     pub body: Option<JsonTemplate>,
 }
 
 impl Templates {
-    /// The first line of what is known.
+    /// Renders the subject line of a notification.
     pub fn subject(&self, known: &Value) -> String {
         render(self.subject.as_ref(), known, "subject")
     }
 
-    /// What people read of it.
+    /// Renders the human-readable message.
     pub fn text(&self, known: &Value) -> String {
         render(self.text.as_ref(), known, "text")
     }
 
-    /// What programs get of it.
+    /// Renders the JSON body.
     pub fn body(&self, known: &Value) -> Vec<u8> {
         let own = self.body.as_ref().map(|shape| shape.fill(known));
         own.as_ref().unwrap_or(known).to_string().into_bytes()
@@ -43,7 +43,7 @@ fn render(own: Option<&Template>, known: &Value, usual: &str) -> String {
     }
 }
 
-/// The first line. Source: Chronos, facts 7, for what it tells, too.
+/// The default subject. Source: Chronos, facts 7, for the events that Chronos also reports.
 fn subject(letter: &LetterRow) -> String {
     let job = &letter.job;
     let what = match letter.news {
@@ -57,7 +57,7 @@ fn subject(letter: &LetterRow) -> String {
     format!("[Chronos] {what}")
 }
 
-/// The rest of it.
+/// The default message.
 fn text(letter: &LetterRow, output: &OutputRow) -> String {
     let mut lines = vec![format!("{}: {}", letter.at, letter.message)];
     if let Some((id, run)) = &letter.run {
@@ -82,7 +82,8 @@ fn text(letter: &LetterRow, output: &OutputRow) -> String {
     lines.join("\n")
 }
 
-/// All that is known, by the names of [`super::template::PLACEHOLDERS`]. Who hears of one letter twice knows it by its id.
+/// The document of a job's notification, with the keys of [`super::template::PLACEHOLDERS`]. A
+/// receiver can detect duplicates by `id`.
 pub fn document(id: &str, letter: &LetterRow, output: Option<&OutputRow>) -> Value {
     let run = letter.run.as_ref();
     let task = run.and_then(|(id, run)| {
@@ -122,7 +123,7 @@ pub fn document(id: &str, letter: &LetterRow, output: Option<&OutputRow>) -> Val
     })
 }
 
-/// A letter about a job of this owner.
+/// A sample notification about a job of this owner.
 #[cfg(test)]
 pub fn sample(owner: &str) -> LetterRow {
     use std::sync::Arc;

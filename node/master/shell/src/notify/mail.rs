@@ -15,7 +15,7 @@ use crate::limits::NOTIFY_MAILS;
 type Transport = AsyncSmtpTransport<Tokio1Executor>;
 
 fn transport(way: &MailWay) -> Result<Transport, String> {
-    // What it says of a URL may repeat a password.
+    // The library's error is dropped, because it may quote the password in the URL.
     let builder = Transport::from_url(&way.server);
     let builder = builder.map_err(|_| {
         "server must be a URL such as smtp://HOST:25 or smtps://USER:PASSWORD@HOST:465".to_owned()
@@ -29,10 +29,10 @@ fn mailbox(text: &str) -> Result<Mailbox, String> {
         .map_err(|error| format!("'{text}' is not a valid email address: {error}"))
 }
 
-/// Looks whether a way of mail makes sense.
+/// Validates the settings of a mail channel.
 ///
 /// # Errors
-/// What is wrong with it, for people.
+/// The server's URL or an address is invalid.
 pub fn check(way: &MailWay) -> Result<(), String> {
     if !way.server.starts_with("smtp://") && !way.server.starts_with("smtps://") {
         return Err("server must start with smtp:// or smtps://".to_owned());
@@ -44,7 +44,7 @@ pub fn check(way: &MailWay) -> Result<(), String> {
 /// Sends a notification to the owners in its document, or else to the channel's addresses.
 ///
 /// # Errors
-/// What went wrong, for people.
+/// An address is invalid, or the server accepted the mail for no recipient.
 pub async fn send(
     way: &MailWay,
     document: &Value,
@@ -53,7 +53,7 @@ pub async fn send(
 ) -> Result<(), String> {
     let field = |key: &str| document[key].as_str().unwrap_or_default();
     let (id, name) = (field("id"), field("name"));
-    // Source: Chronos, facts 7: owners stand in one text, by comma.
+    // Source: Chronos, facts 7: the owners are one comma-separated string.
     let owners = field("owner")
         .split(',')
         .filter_map(|owner| mailbox(owner).ok());
@@ -74,13 +74,13 @@ pub async fn send(
         return Ok(());
     };
     let mut is_told = false;
-    // With one address that a server refuses it refuses all of a mail.
+    // One rejected address fails the whole mail, so retry with each recipient separately.
     if error.is_permanent() && to.len() > 1 {
         let mut mails = JoinSet::new();
         for one in to {
             let mail = write(slice::from_ref(&one))?;
             let transport = transport.clone();
-            // Many servers take their time to refuse, which nobody else should wait for.
+            // Many servers delay a rejection, so the mails are sent concurrently.
             mails.spawn(async move {
                 let sent = timeout_at(until, transport.send(mail)).await;
                 let sent = sent.map_err(|_| "timed out".to_owned());
@@ -103,14 +103,14 @@ pub async fn send(
     }
 }
 
-/// One mail for all of them.
+/// Builds one mail to all recipients.
 fn write(
     way: &MailWay,
     id: &str,
     (subject, text): (&str, &str),
     to: &[Mailbox],
 ) -> Result<Message, String> {
-    // A line of a header ends where the next begins.
+    // A line break would end the header.
     let subject: String = subject.split_whitespace().collect::<Vec<_>>().join(" ");
     let from = mailbox(&way.from)?;
     // The id is the same on every attempt, so a mail client can drop a duplicate.
@@ -139,7 +139,7 @@ mod tests {
     use super::super::form;
     use super::*;
 
-    /// A server that knows nobody whose name is bad; keeps who else is written to.
+    /// An SMTP server that rejects addresses starting with `bad`, and records the other recipients.
     async fn serve(listener: TcpListener, known: Arc<Mutex<Vec<String>>>) {
         loop {
             let (stream, _) = listener.accept().await.unwrap();

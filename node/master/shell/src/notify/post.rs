@@ -4,10 +4,10 @@ use http::header::CONTENT_TYPE;
 use http::{Method, Uri};
 use shoal_http::client::{self, Client, Options, RequestBuilder, Url};
 
-/// Posts JSON; any status of success will do. A URL may hold a secret, so that no error repeats it.
+/// Posts JSON, and accepts any 2xx status. Errors omit the URL, which may contain a secret.
 ///
 /// # Errors
-/// What went wrong, for people.
+/// The request fails, or the server returns another status.
 pub async fn post(url: &Uri, headers: &[(&str, String)], body: Vec<u8>) -> Result<(), String> {
     let request = |client: &Client, url| {
         let request = client.request(Method::POST, url).body(body);
@@ -23,7 +23,7 @@ pub async fn post(url: &Uri, headers: &[(&str, String)], body: Vec<u8>) -> Resul
 /// Like [`post`], for a request without content.
 ///
 /// # Errors
-/// What went wrong, for people.
+/// As for [`post`].
 pub async fn get(url: &Uri) -> Result<(), String> {
     send(url, |client, url| client.request(Method::GET, url)).await
 }

@@ -1,8 +1,8 @@
-//! Texts of the operator's own, with places for what is known of a letter: `job {job} ended with {exit_code}`.
+//! Operator-defined message templates with placeholders: `job {job} ended with {exit_code}`.
 
 use serde_json::{Map, Value};
 
-/// What has a place, by its name in the document that webhooks get.
+/// The placeholders, which are the keys of the document that webhooks receive.
 pub const PLACEHOLDERS: [&str; 23] = [
     "id",
     "event",
@@ -32,7 +32,7 @@ pub const PLACEHOLDERS: [&str; 23] = [
 /// The further keys in the document of a problem.
 pub const PROBLEM_PLACEHOLDERS: [&str; 5] = ["severity", "condition", "objects", "effects", "next"];
 
-/// A text with places.
+/// A string with placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
 
@@ -43,10 +43,10 @@ enum Part {
 }
 
 impl Template {
-    /// Reads one. A brace that is no place's is written twice.
+    /// Parses a template. A literal brace is written twice.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// A brace is unmatched, or a placeholder is unknown.
     pub fn parse(text: &str) -> Result<Template, String> {
         let (mut parts, mut plain, mut rest) = (Vec::new(), String::new(), text);
         while let Some(at) = rest.find(['{', '}']) {
@@ -85,7 +85,7 @@ impl Template {
         Ok(Template(parts))
     }
 
-    /// The text, with what is known.
+    /// Renders the template with the values of a document.
     pub fn fill(&self, known: &Value) -> String {
         let parts = self.0.iter().map(|part| match part {
             Part::Text(text) => text.clone(),
@@ -94,7 +94,7 @@ impl Template {
         parts.collect()
     }
 
-    /// The place, if there is one and nothing else.
+    /// The placeholder, if the template consists of exactly one.
     fn only(&self) -> Option<&'static str> {
         match &self.0[..] {
             [
@@ -107,7 +107,7 @@ impl Template {
     }
 }
 
-/// What is not known is empty.
+/// Formats a value for substitution. Null becomes the empty string.
 fn written(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -116,24 +116,24 @@ fn written(value: &Value) -> String {
     }
 }
 
-/// A document whose texts are templates. What fills them can so not break it.
+/// A JSON value whose strings are templates. Substituted values cannot break its syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JsonTemplate {
-    /// A text.
+    /// A string, parsed as a template.
     Text(Template),
     /// A list.
     List(Vec<JsonTemplate>),
     /// An object.
     Object(Vec<(String, JsonTemplate)>),
-    /// Whatever has no text.
+    /// A null, boolean or number, which is copied unchanged.
     Plain(Value),
 }
 
 impl JsonTemplate {
-    /// Reads one.
+    /// Parses every string in a JSON value as a template.
     ///
     /// # Errors
-    /// What is wrong with one of its texts, for people.
+    /// One of the templates is invalid.
     pub fn parse(document: &Value) -> Result<JsonTemplate, String> {
         Ok(match document {
             Value::String(text) => JsonTemplate::Text(Template::parse(text)?),
@@ -156,8 +156,8 @@ impl JsonTemplate {
         })
     }
 
-    /// The document, with what is known. A text that is a place and nothing else becomes what is there, such as a
-    /// number.
+    /// Renders the JSON value. A string that is exactly one placeholder takes that value with its
+    /// type, such as a number.
     pub fn fill(&self, known: &Value) -> Value {
         match self {
             JsonTemplate::Text(template) => match template.only() {
