@@ -1,4 +1,4 @@
-//! Where a node stands, as an operator writes it.
+//! Parses a node's fault domain: its region and zone.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::limits::DOMAIN_NAME_BYTES;
 /// `{"fault_domain": {"region": {"name": …}, "zone": {"name": …}}}`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The syntax is invalid, or a name is missing, too long or contains a forbidden character.
 pub fn parse(text: &str) -> Result<FaultDomain, String> {
     let (region, zone) = match text.trim_start().starts_with('{') {
         true => of_message(text)?,

@@ -1,6 +1,6 @@
-//! Which masters an agent may dial, from the gossip: its home first, then the others.
+//! Lists the masters that an agent may dial, from gossip. The agent's preferred master comes first.
 //!
-//! Gossip is a hint: who is no master refuses the session.
+//! Gossip is only a hint: a node that is not a master refuses the session.
 
 use std::sync::Arc;
 

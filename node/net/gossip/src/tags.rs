@@ -1,4 +1,4 @@
-//! What a node tells about itself in the gossip, written and read in one place.
+//! Writes and reads the built-in tags that a node advertises in gossip.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub const CONTROLLER_FAILED: &str = "shoal_crashed";
 /// The leader's tag with the Raft ids of the live voters that store no log entries, separated by commas.
 pub const STALLED_VOTERS: &str = "shoal_stalled";
 
-/// Keys that the node itself says.
+/// The keys of the built-in tags, which operators cannot set.
 pub const OWN: &[&str] = &[
     ROLES,
     HTTP,
@@ -79,7 +79,7 @@ pub struct Advertised {
     pub floating_address: Option<Ipv4Addr>,
 }
 
-/// What this node, which started then, tells about itself, beside the tags that it was given.
+/// Builds this node's built-in tags. `started` is the start time of its process.
 ///
 /// # Errors
 /// [`TagsError`] if a name or an address is too long for the gossip.
@@ -125,7 +125,7 @@ fn text<'a>(member: &'a Member, key: &str) -> Option<&'a str> {
     member.tags.get(key).map(|value| &**value)
 }
 
-/// Whether a member says that it uses a certificate.
+/// Whether a member advertises that it uses a certificate.
 pub fn uses_tls(member: &Member) -> bool {
     text(member, TLS).is_some()
 }
@@ -135,7 +135,7 @@ pub fn floating_address(member: &Member) -> Option<Ipv4Addr> {
     text(member, FLOATING)?.parse().ok()
 }
 
-/// What a member says to be.
+/// The roles that a member advertises.
 pub fn roles(member: &Member) -> NodeRoles {
     NodeRoles::from_tag(text(member, ROLES).unwrap_or_default())
 }
@@ -145,7 +145,7 @@ pub fn level(member: &Member) -> shoal_api::FormatLevel {
     shoal_api::FormatLevel::of_agent(text(member, VERSION).unwrap_or_default())
 }
 
-/// Where its API is.
+/// The address of a member's HTTP API.
 pub fn http(member: &Member) -> Option<HostPort> {
     parse_host_port(text(member, HTTP)?).ok()
 }
@@ -166,18 +166,18 @@ pub fn may_have_lane(member: &Member, lane: &str) -> bool {
     names.is_some_and(|names| names == ANY_LANE || names.split(',').any(|name| name == lane))
 }
 
-/// Where its peer port is.
+/// The address of a master's peer port.
 pub fn peer(member: &Member) -> Option<HostPort> {
     parse_host_port(text(member, PEER)?).ok()
 }
 
-/// Its voter id.
+/// A master's Raft id.
 pub fn raft_id(member: &Member) -> Option<RaftId> {
     let number: u64 = text(member, RAFT_ID)?.parse().ok()?;
     (number != 0).then_some(RaftId(number))
 }
 
-/// Its cluster; `None` while it belongs to none.
+/// A master's cluster. `None` until it belongs to one.
 pub fn cluster(member: &Member) -> Option<ClusterId> {
     text(member, CLUSTER)?.parse().ok()
 }
@@ -190,12 +190,12 @@ pub fn started(member: &Member) -> Option<Timestamp> {
         .map(Timestamp::from_nanos)
 }
 
-/// Where it stands, if it says so.
+/// A member's fault domain, if it advertises one.
 pub fn domain(member: &Member) -> Option<FaultDomain> {
     domain::parse(text(member, DOMAIN)?).ok()
 }
 
-/// How many masters it waits for to found a cluster.
+/// The number of masters that a member waits for before it bootstraps a cluster.
 pub fn bootstrap_expect(member: &Member) -> Option<u8> {
     text(member, BOOTSTRAP)?.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Exports what the machine and the driver count.
+//! Exports the counters of the state machine and the driver as metrics.
 
 use metrics::{Counter, Gauge, Histogram};
 use shoal_api::member::{Member, MemberStatus};
@@ -52,10 +52,10 @@ impl Flow {
     }
 }
 
-/// One counter, and where the machine counts for it.
+/// A counter, and the function that reads its value from the state machine's statistics.
 type Plain = (Counter, fn(&Stats) -> u64);
 
-/// The handles, and what was exported last.
+/// The metric handles, and the values of the last export.
 pub(super) struct Counts {
     flows: [Flow; Traffic::ALL.len()],
     dropped: [Counter; DropReason::ALL.len()],
@@ -131,22 +131,22 @@ impl Counts {
         }
     }
 
-    /// What came on a stream was wrong.
+    /// Counts a protocol violation on a stream.
     pub fn fault(&self, fault: Fault) {
         self.faults[fault as usize].increment(1);
     }
 
-    /// A datagram could not be sent.
+    /// Counts a datagram that could not be sent.
     pub fn unsent(&self) {
         self.unsent.increment(1);
     }
 
-    /// A change found its channel full.
+    /// Counts a membership change that was dropped because its channel was full.
     pub fn missed(&self) {
         self.missed.increment(1);
     }
 
-    /// A reply found its asker too slow.
+    /// Counts a query reply that was dropped because the caller was too slow.
     pub fn reply_missed(&self) {
         self.reply_missed.increment(1);
     }
@@ -183,7 +183,8 @@ impl Counts {
         self.last = stats.clone();
     }
 
-    /// The machine keeps how many trips fell into which range: each counts as the range's end.
+    /// Records the new round trips. The state machine keeps only bucket counts, so each is recorded
+    /// as its bucket's upper bound.
     fn last_trips(&self, stats: &Stats) {
         for (bucket, (now, before)) in stats.trips.iter().zip(&self.last.trips).enumerate() {
             let end = TRIP_MICROS.get(bucket).copied().unwrap_or(1_000_000);

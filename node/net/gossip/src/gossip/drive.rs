@@ -1,4 +1,5 @@
-//! The task: datagrams, requests and deadlines in, datagrams and changes out.
+//! The driver's task. It feeds datagrams, requests and deadlines to the state machine, sends its
+//! datagrams and publishes its changes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use super::user_events::Waiting;
 use super::{Change, End, GossipState, LocalStatus, Notification, Removal, Request};
 use crate::limits;
 
-/// The machine's clock: nanoseconds since the driver was made.
+/// The state machine's clock: nanoseconds since the driver was created.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock(tokio::time::Instant);
 
@@ -40,7 +41,7 @@ impl Clock {
     }
 }
 
-/// Where others see what happens.
+/// The channels on which the driver publishes state and events.
 pub(super) struct Publishers {
     pub changes: mpsc::Sender<Change>,
     pub members: watch::Sender<Arc<[Member]>>,
@@ -66,12 +67,12 @@ pub(super) struct Drive {
     publishers: Publishers,
     counts: Counts,
     counted: Instant,
-    /// How often the seeds had been asked in vain when that was last logged.
+    /// The number of unanswered join attempts at the time of the last warning.
     logged_join_attempts: u32,
     pending_joins: PendingJoins,
-    /// Said by the machine and not shown yet; emptied after each batch.
+    /// Events from the state machine that are not yet published. Drained after each batch.
     events: Vec<MemberEvent>,
-    /// Changes were dropped since the reader was last told so.
+    /// Whether changes were dropped since the last [`Change::Missed`] was sent.
     missed: bool,
     end: Option<End>,
 }
@@ -109,8 +110,8 @@ impl Drive {
         }
     }
 
-    /// Runs until the gossip ends. Datagrams go before deadlines, as they may refute what a
-    /// deadline would decide; both get their turn under any load.
+    /// Runs until gossip stops. Datagrams are handled before deadlines, because they may refute a
+    /// suspicion that is about to expire. Batches are bounded, so neither starves.
     pub async fn run(mut self) -> End {
         self.step(Input::Calendar(shoal_host::clock::calendar()));
         loop {
@@ -204,7 +205,7 @@ impl Drive {
             }
             Request::Leave => self.step(Input::Leave),
             Request::SetTags(own) => {
-                // What an operator gave fitted beside the old ones; if it does not beside these, it goes.
+                // The operator's tags are omitted if they do not fit with the new built-in tags.
                 let tags = self.tags.set_own(own);
                 self.step(Input::SetTags(tags));
             }
@@ -237,7 +238,7 @@ impl Drive {
                 _ = answer.send(self.machine.coordinate(node).cloned())
             }
             Request::Rtt(a, b, answer) => drop(answer.send(self.machine.rtt(a, b))),
-            // An asker that is gone does not miss its answer.
+            // The caller may have stopped waiting.
             Request::Stats(answer) => drop(answer.send(self.machine.stats().clone())),
         }
     }
@@ -289,7 +290,7 @@ impl Drive {
                 self.notify(Notification::Event(event));
             }
             Output::Query(query) if query.name.is_internal() => {
-                // Whoever asks sees that this node does not answer, and asks again.
+                // If the query is dropped, its sender sees no response and retries.
                 if let Err(error) = self.publishers.inner.try_send(query) {
                     debug!(%error, "cannot answer a query");
                 }
@@ -322,7 +323,8 @@ impl Drive {
         }
     }
 
-    /// Shows what changed: the list first, so that whoever hears of a change can read it there.
+    /// Publishes changes. The member list goes first, so that it is current when a subscriber
+    /// receives an event.
     fn publish(&mut self) {
         if !self.events.is_empty() {
             let members: Arc<[Member]> = self.machine.members().cloned().collect();
@@ -349,7 +351,7 @@ impl Drive {
         }
     }
 
-    /// Shows whether another node has this one's name, by what is known now.
+    /// Publishes whether another node currently holds this node's name.
     fn publish_name_conflict(&self) {
         let refused = self.machine.name_lost_to().and_then(|holder| {
             Some(GossipState::NameRefused {
@@ -366,7 +368,7 @@ impl Drive {
         });
     }
 
-    /// Says that no seed answers, less and less often.
+    /// Warns that no seed responds, with exponential backoff.
     fn warn_about_seeds(&mut self) {
         let Some((times, seeds)) = self.machine.silent_seeds() else {
             self.logged_join_attempts = 0;
@@ -394,14 +396,14 @@ impl Drive {
         }
     }
 
-    /// Tells whoever listens what happened to members.
+    /// Broadcasts membership events to the subscribers.
     fn notify_member_events(&self, events: Vec<MemberEvent>) {
         for event in events {
             self.notify(Notification::Member(event));
         }
     }
 
-    /// Tells whoever listens; nobody may.
+    /// Broadcasts to the subscribers, if there are any.
     fn notify(&self, notification: Notification) {
         let _nobody = self.publishers.notifications.send(notification);
     }
@@ -410,7 +412,7 @@ impl Drive {
         if self.missed && self.publishers.changes.try_send(Change::Missed).is_ok() {
             self.missed = false;
         }
-        // A reader that is gone misses nothing.
+        // A closed channel does not count as a missed change.
         if let Err(mpsc::error::TrySendError::Full(_)) =
             self.publishers.changes.try_send(Change::Member(event))
         {

@@ -1,5 +1,5 @@
-//! Targets of the fuzzer for what the gossip's driver reads itself: how a stream is cut into frames, and
-//! multicast DNS.
+//! Fuzz targets for the formats that the gossip driver parses itself: stream framing and multicast
+//! DNS.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -11,7 +11,7 @@ use shoal_peer::fuzzing::Pieces;
 use super::mdns::records::{self, Heard, Instance};
 use super::streams::frame;
 
-/// The frames of a stream that arrives in pieces, and whether it ended in good order.
+/// Reads the frames of a stream that arrives in pieces. Also returns whether it ended cleanly.
 fn frames(pieces: &[&[u8]]) -> (Vec<Bytes>, bool) {
     let mut stream = pieces.to_vec();
     stream.reverse();
@@ -28,7 +28,7 @@ fn frames(pieces: &[&[u8]]) -> (Vec<Bytes>, bool) {
     }
 }
 
-/// What somebody sends to the gossip's TCP port: the same frames, however it is cut.
+/// Fuzzes the gossip TCP port: the frames must not depend on how the input is split.
 pub fn gossip_stream(input: &[u8]) -> bool {
     let whole = frames(&[input]);
     let pieces: Vec<&[u8]> = input.chunks(3).collect();
@@ -38,7 +38,7 @@ pub fn gossip_stream(input: &[u8]) -> bool {
     !whole.0.is_empty()
 }
 
-/// Streams of a few frames.
+/// The seed corpus for [`gossip_stream`].
 pub fn gossip_streams() -> Vec<Vec<u8>> {
     let frame = |body: &[u8]| {
         let length = u32::try_from(body.len()).expect("frames are bounded");
@@ -53,7 +53,7 @@ pub fn gossip_streams() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A message on the group: what it tells of instances can be told again and read the same.
+/// Fuzzes an mDNS message: each decoded instance must survive a round trip.
 pub fn mdns_message(input: &[u8]) -> bool {
     let instances = match records::read(input) {
         Some(Heard::Answer(instances)) => instances,
@@ -70,7 +70,7 @@ pub fn mdns_message(input: &[u8]) -> bool {
     !instances.is_empty()
 }
 
-/// A question, and answers of both families.
+/// The seed corpus for [`mdns_message`]: a query, and responses for IPv4 and IPv6.
 pub fn mdns_messages() -> Vec<Vec<u8>> {
     let instance = |address: &str| Instance {
         id: "00000000000000000000000000000007".to_owned(),

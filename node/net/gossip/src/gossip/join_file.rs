@@ -1,8 +1,8 @@
-//! A file of seeds that is watched: one address a line, read again when it changes.
+//! Watches a file with one seed address per line, and joins again when it changes.
 //!
-//! Whatever fills it (a cloud's list of machines, a configuration manager) need not know when nodes
-//! start. A line that is no address is told and passed over, as is a file that is not there; what a
-//! file no longer names is not forgotten, since members come and go by the gossip.
+//! The file's writer, such as a cloud inventory or a configuration manager, need not know when
+//! nodes start. An invalid line or a missing file is logged and skipped. Removing a line removes no
+//! member, because gossip alone decides membership.
 
 use std::fmt::Write;
 use std::io::Read;
@@ -42,7 +42,7 @@ pub async fn watch(gossip: Gossip, file: PathBuf) {
     }
 }
 
-/// The seeds that a file has now; none if it cannot be read.
+/// The seeds that are currently in a file. Empty if it cannot be read.
 pub async fn seeds(file: PathBuf) -> Vec<HostPort> {
     parse(&read_async(file).await.unwrap_or_default()).0
 }
@@ -59,7 +59,7 @@ pub fn problems(file: &Path) -> Vec<String> {
         .collect()
 }
 
-/// What the file says, on a thread that may wait for a slow disk.
+/// Reads the file on a blocking thread, because the disk may be slow.
 async fn read_async(file: PathBuf) -> Result<String, String> {
     let reading = tokio::task::spawn_blocking(move || read(&file));
     reading.await.expect("reading a file does not panic")
@@ -67,7 +67,7 @@ async fn read_async(file: PathBuf) -> Result<String, String> {
 
 fn read(file: &Path) -> Result<String, String> {
     let failed = |error: std::io::Error| error.to_string();
-    // Opening a pipe would wait for somebody to write to it.
+    // Opening a FIFO would block until it has a writer.
     if !std::fs::metadata(file).map_err(failed)?.is_file() {
         return Err("it is not a regular file".to_owned());
     }
@@ -83,7 +83,7 @@ fn read(file: &Path) -> Result<String, String> {
     Ok(String::from_utf8_lossy(&shoal_host::text::to_utf8(&bytes)).into_owned())
 }
 
-/// The seeds of a text, with a word about what is none.
+/// Returns the seeds in the file's contents, and logs the invalid lines.
 fn parse_and_log(file: &Path, text: &str) -> Vec<HostPort> {
     let (mut seeds, wrong) = parse(text);
     let more = seeds.len().saturating_sub(shoal_membership::limits::SEEDS);
@@ -103,7 +103,7 @@ fn parse_and_log(file: &Path, text: &str) -> Vec<HostPort> {
     seeds
 }
 
-/// The seeds of a text, and each line that is none with the reason. What follows a `#` is a comment.
+/// Returns the seeds, and the number and error of each invalid line. `#` starts a comment.
 fn parse(text: &str) -> (Vec<HostPort>, Vec<(usize, String)>) {
     let (mut seeds, mut wrong) = (Vec::new(), Vec::new());
     for (at, line) in text.lines().enumerate() {
@@ -115,7 +115,7 @@ fn parse(text: &str) -> (Vec<HostPort>, Vec<(usize, String)>) {
             Ok(seed) if !seeds.contains(&seed) => seeds.push(seed),
             Ok(_) => {}
             Err(why) => {
-                // What a line says may be anything; a log is read on terminals.
+                // The error quotes the line, and logs are read on terminals.
                 let plain = why.replace(char::is_control, "?");
                 wrong.push((at + 1, plain));
             }

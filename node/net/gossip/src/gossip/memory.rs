@@ -1,8 +1,8 @@
-//! What a node remembers of the gossip between its lives: whom it knew, how far it had heard, which tags
-//! an operator gave it, and whether it left for good.
+//! The gossip state that a node keeps across restarts: known members, Lamport clocks, operator
+//! tags, and whether it has left permanently.
 //!
-//! A file in the data directory, replaced as a whole. Losing it costs the way back, as a node then needs
-//! an address to join through again, and tags that the configuration does not have.
+//! It is one file in the data directory, replaced atomically. Without it, a node needs a seed to
+//! rejoin, and loses the tags that are not in its configuration.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,10 +21,10 @@ use crate::{limits, tags};
 /// The file's name in the data directory.
 const FILE: &str = "gossip.json";
 
-/// What stands in the file.
+/// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memory {
-    /// The node left for good, by an operator's word.
+    /// Whether an operator made the node leave permanently.
     #[serde(default)]
     pub left: bool,
     #[serde(default)]
@@ -35,13 +35,14 @@ pub struct Memory {
     /// [`limits::REMEMBERED_NAMES`] DNS names of masters, as `NAME:PORT`, which 0.2.0 skips.
     #[serde(default)]
     members: Vec<String>,
-    /// The tags that an operator gave.
+    /// The tags that an operator has set.
     #[serde(default)]
     pub tags: Given,
 }
 
 impl Memory {
-    /// What a data directory remembers; nothing if it has no such file, or one that is damaged.
+    /// Loads the state from a data directory. Returns the default if the file is missing or
+    /// damaged.
     pub fn load(folder: &Path) -> Memory {
         let file = folder.join(FILE);
         let text = match std::fs::read(&file) {
@@ -58,7 +59,7 @@ impl Memory {
         })
     }
 
-    /// How far it had heard.
+    /// The saved Lamport clocks of events and queries.
     pub fn clocks(&self) -> Clocks {
         Clocks {
             event: LamportTime(self.event_time),
@@ -66,7 +67,7 @@ impl Memory {
         }
     }
 
-    /// Whom to join through.
+    /// The saved addresses to rejoin through.
     pub fn addresses(&self) -> Vec<HostPort> {
         let all = self.members.iter().take(limits::REMEMBERED);
         all.filter_map(|text| text.parse::<std::net::SocketAddr>().ok())
@@ -87,7 +88,7 @@ impl Memory {
         seeds.take(limits::REMEMBERED_NAMES).collect()
     }
 
-    /// What a running gossip knows.
+    /// Captures the state of the running gossip. `None` if it has stopped.
     async fn of(gossip: &Gossip) -> Option<Memory> {
         let local_status = gossip.local_status().await.ok()?;
         let members = gossip.members();
@@ -130,13 +131,13 @@ impl Memory {
     }
 }
 
-/// Whether two members are known to be of different clusters. Only masters say theirs.
+/// Whether two members are known to be in different clusters. Only masters advertise theirs.
 fn in_different_clusters(one: Option<ClusterId>, other: Option<ClusterId>) -> bool {
     one.is_some() && other.is_some() && one != other
 }
 
-/// Keeps the file as new as what happens, but for a moment; once it is to stop, as new as that. Who is
-/// alone forgets nobody.
+/// Saves the state shortly after each change, and once more at shutdown. A node without live peers
+/// keeps the members that it saved earlier.
 pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop) {
     let mut notifications = gossip.notifications();
     let mut stored = first;
@@ -147,7 +148,7 @@ pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop
         };
         if memory.members.is_empty() {
             memory.members = stored.members.clone();
-            // Who left comes back by joining somebody, not by being started.
+            // Only joining another member clears `left`; a restart does not.
             memory.left = stored.left;
         }
         let (names, known) = (memory.named_seeds(), stored.named_seeds());
@@ -166,7 +167,7 @@ pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop
         if timeout(limits::REMEMBER, stop.wanted()).await.is_ok() {
             continue;
         }
-        // The clocks also rise by what is not told to anybody here.
+        // The clocks also advance without a notification, so poll as well.
         tokio::select! {
             next = timeout(limits::REMEMBER_AGAIN, notifications.recv()) => {
                 if matches!(next, Ok(Err(RecvError::Closed))) {
@@ -178,7 +179,7 @@ pub async fn keep(gossip: Gossip, folder: PathBuf, first: Memory, mut stop: Stop
     }
 }
 
-/// Notes that the node left for good, so that it does not come back by itself.
+/// Records that the node has left permanently, so that it does not rejoin automatically.
 pub async fn leave(folder: PathBuf) {
     let mut memory = Memory::load(&folder);
     memory.left = true;

@@ -1,8 +1,9 @@
-//! The gossip's driver: one UDP socket, its streams, and one task that steps the [`shoal_membership`] machine.
+//! The gossip driver: a UDP socket, TCP streams, and a task that steps the [`shoal_membership`]
+//! state machine.
 //!
-//! What lives here does IO and decides nothing: it hands datagrams and deadlines to the machine,
-//! sends what the machine wants sent, resolves the names of seeds, and shows the list of members.
-//! What deliberately does not: any rule of the gossip.
+//! The driver only performs IO. It passes datagrams and deadlines to the state machine, sends its
+//! output, resolves seed names and publishes the member list. The protocol's rules are in the state
+//! machine.
 
 mod counts;
 mod drive;
@@ -44,81 +45,85 @@ pub use net::Socket;
 pub use tags::{Given, TagChange, TagRefusal};
 pub use user_events::{Notification, QueryUpdate};
 
-/// Why the gossip did not start.
+/// Why gossip did not start.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// The machine refused its configuration.
+    /// The state machine rejected its configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),
 }
 
-/// The gossip of this node is over, so nobody takes the request.
+/// Gossip has stopped on this node, so the request was not handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("gossip has stopped on this node")]
 pub struct Ended;
 
-/// A change of the list of members. The list itself is at least as new, see [`Gossip::members`].
+/// A change of the member list. [`Gossip::members`] already reflects it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// What the machine said.
+    /// An event from the state machine.
     Member(MemberEvent),
-    /// The receiver was too slow, and some changes are missing: read the list.
+    /// The receiver was too slow and changes were dropped. It must read the list again.
     Missed,
 }
 
-/// Where this node stands in the gossip.
+/// The state of this node's gossip.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum GossipState {
-    /// As it should be.
+    /// Gossip runs normally.
     #[default]
     Running,
-    /// Another living node has its name. While this node is outside it asks again, and gets in
-    /// once the holder is gone; that may be its own former self, wiped moments ago, so only a
-    /// refusal that lasts longer than a failure takes to be seen is a reason to end. Both are
-    /// members if they came at once, or if two clusters met: of those the lower id keeps the name.
-    /// It is shown as it is now: a member that was refused before it got in is `Running`.
+    /// Another live node has this node's name.
+    ///
+    /// A node that has not joined keeps retrying, and joins once the holder is gone. The holder may
+    /// be its own previous identity, from before a wipe. A refusal is therefore fatal only if it
+    /// outlasts failure detection.
+    ///
+    /// Both nodes can be members if they joined simultaneously, or if two clusters merged. The
+    /// lower id then keeps the name. The state is not sticky: a node that was refused and later
+    /// joined is `Running`.
     NameRefused {
-        /// The name.
+        /// The contested name.
         name: Name,
-        /// Who has it.
+        /// The node that holds the name.
         holder: NodeId,
-        /// Whether this node is a member all the same, or was one until it lost the others.
+        /// Whether this node is a member anyway, or was one until it lost contact with the others.
         joined: bool,
     },
-    /// Over.
+    /// Gossip has stopped.
     Ended(End),
 }
 
-/// How the gossip of this node ended.
+/// Why gossip stopped on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// In good order.
+    /// The node left gracefully.
     Left,
-    /// Another process runs with this node's identity and this life: this one must end.
+    /// Another process runs with this node's id and has superseded it. This process must exit.
     Superseded {
-        /// The other's life.
+        /// The other process's generation.
         by: Generation,
     },
-    /// Nobody held a handle any more; to the others it looks like a crash.
+    /// All handles were dropped. To other members this looks like a crash.
     Abandoned,
 }
 
-/// How the gossip of this node is at the moment.
+/// A snapshot of this node's gossip status.
 #[derive(Clone, Debug)]
 pub struct LocalStatus {
     /// This node.
     pub me: Member,
-    /// Whether another living member is known.
+    /// Whether another live member is known.
     pub joined: bool,
-    /// The living node that has this node's name.
+    /// Another live node that has this node's name.
     pub name_holder: Option<NodeId>,
-    /// The tags that an operator gave it.
+    /// The tags that an operator has set.
     pub given: Given,
-    /// How far it has heard.
+    /// The Lamport clocks of events and queries.
     pub clocks: Clocks,
-    /// News and broadcasts that wait to be spread.
+    /// The numbers of member updates and of broadcasts that are queued for dissemination.
     pub queued: (usize, usize),
-    /// Queries of its own that wait for answers, and those that it may answer.
+    /// The numbers of open queries that this node has sent, and that it may answer.
     pub queries: (usize, usize),
 }
 
@@ -141,16 +146,16 @@ enum Request {
     Stats(oneshot::Sender<Stats>),
 }
 
-/// How a member that failed is taken off the list.
+/// How a failed member is removed from the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// It counts as left.
+    /// The member is marked as having left.
     Leave,
-    /// It is forgotten at once.
+    /// The member is deleted immediately.
     Prune,
 }
 
-/// The handle of the running gossip. Cheap to clone.
+/// A handle to the gossip driver. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Gossip {
     id: NodeId,
@@ -164,28 +169,28 @@ pub struct Gossip {
     secrecy: watch::Sender<EncryptionConfig>,
 }
 
-/// A started gossip.
+/// The handles and channels of a started gossip driver.
 #[derive(Debug)]
 pub struct Running {
-    /// To ask it for something.
+    /// The handle for requests.
     pub gossip: Gossip,
-    /// Changes of the list of members, at most [`limits::CHANGES`] waiting.
+    /// Changes of the member list. Up to [`limits::CHANGES`] are queued.
     pub changes: mpsc::Receiver<Change>,
-    /// What nodes ask each other without their users, at most [`limits::INNER_QUERIES`] waiting.
+    /// Internal queries from other nodes. Up to [`limits::INNER_QUERIES`] are queued.
     pub inner: mpsc::Receiver<Query>,
-    /// The key that the cluster turned out to seal with, if it was not this node's primary one: whoever keeps
-    /// the keys is to make it so.
+    /// The key with which the cluster encrypts, if it differs from this node's primary key. The
+    /// keyring's owner should make it the primary key.
     pub primary_key: watch::Receiver<Option<KeyId>>,
-    /// Ends with the gossip.
+    /// The driver's task, which finishes when gossip stops.
     pub task: JoinHandle<End>,
 }
 
-/// Starts the gossip on a bound socket, on the current runtime. It ends when it left, when it was
-/// superseded, or when all handles are dropped. The tags of `config` are the node's own; those that an
-/// operator gave come beside them.
+/// Starts gossip on a bound socket, on the current runtime. It stops when the node leaves or is
+/// superseded, or when all handles are dropped. `config` holds the built-in tags, and `given` the
+/// operator's.
 ///
 /// # Errors
-/// [`StartError`]; nothing runs then.
+/// [`StartError`] if the configuration is invalid. No task is started.
 pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running, StartError> {
     let tags = tags::TagBook::new(config.tags, given);
     config.tags = tags.advertised();
@@ -242,55 +247,55 @@ pub fn start(socket: Socket, mut config: Config, given: Given) -> Result<Running
     })
 }
 
-/// Binds the gossip's address, UDP and TCP.
+/// Binds the gossip address for UDP and TCP.
 ///
 /// # Errors
-/// What the kernel says.
+/// Either socket cannot be bound.
 pub fn bind(address: SocketAddr) -> io::Result<Socket> {
     Socket::bind(address)
 }
 
 impl Gossip {
-    /// All members, this node and the gone ones too, by node id.
+    /// All members, sorted by node id, including this node and those that failed or left.
     pub fn members(&self) -> Arc<[Member]> {
         Arc::clone(&self.members.borrow())
     }
 
-    /// The list of members, to wait for a change of it.
+    /// Subscribes to the member list.
     pub fn watch_members(&self) -> watch::Receiver<Arc<[Member]>> {
         self.members.clone()
     }
 
-    /// Where this node stands, to wait for a change of it.
+    /// Subscribes to the state of this node's gossip.
     pub fn watch_state(&self) -> watch::Receiver<GossipState> {
         self.state.clone()
     }
 
-    /// Joins through any of these, and keeps trying. Names are resolved until they can be.
+    /// Joins through any of these seeds. Joins and DNS lookups are retried until they succeed.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn join(&self, seeds: Vec<HostPort>) -> Result<(), Ended> {
         self.request(Request::Join(seeds)).await
     }
 
-    /// The addresses of those to join through that answer from here on, each once for each time that it
-    /// was given; at most [`limits::ANSWERS`] waiting.
+    /// Subscribes to the addresses of seeds that respond. A seed is reported once for each time
+    /// that it was passed to [`Gossip::join`]. Up to [`limits::ANSWERS`] are queued.
     pub fn answers(&self) -> broadcast::Receiver<SocketAddr> {
         self.answers.subscribe()
     }
 
-    /// Leaves in good order and waits until that is done, about two seconds at most.
+    /// Leaves gracefully and waits for completion, which takes at most about two seconds.
     pub async fn leave(&self) {
         if self.request(Request::Leave).await.is_ok() {
             self.over().await;
         }
     }
 
-    /// Tells other tags about this node; those that an operator gave it stay.
+    /// Replaces this node's built-in tags. The operator's tags are kept.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn set_tags(&self, tags: NodeTags) -> Result<(), Ended> {
         self.request(Request::SetTags(tags)).await
     }
@@ -298,7 +303,7 @@ impl Gossip {
     /// Announces the lanes of this node's agent in a tag.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn set_lanes(&self, names: Vec<Arc<str>>) -> Result<(), Ended> {
         self.request(Request::SetLanes(names)).await
     }
@@ -306,7 +311,7 @@ impl Gossip {
     /// The round trip time between two members by their coordinates, if both are known.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn rtt(&self, a: NodeId, b: NodeId) -> Result<Option<Duration>, Ended> {
         let (answer, answered) = oneshot::channel();
         self.request(Request::Rtt(a, b, answer)).await?;
@@ -316,98 +321,98 @@ impl Gossip {
     /// The network coordinate of a member, if it is known.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn coordinate(&self, node: NodeId) -> Result<Option<Coordinate>, Ended> {
         let (answer, answered) = oneshot::channel();
         self.request(Request::Coordinate(node, answer)).await?;
         answered.await.map_err(|_| Ended)
     }
 
-    /// Changes the tags that an operator gave this node; its own stay.
+    /// Changes the operator's tags of this node. The built-in tags are kept.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over; within, [`TagRefusal`], and nothing changed.
+    /// [`Ended`] if gossip has stopped. The inner [`TagRefusal`] means that nothing changed.
     pub async fn change_tags(&self, change: TagChange) -> Result<Result<(), TagRefusal>, Ended> {
         let (answer, answered) = oneshot::channel();
         self.request(Request::ChangeTags(change, answer)).await?;
         answered.await.map_err(|_| Ended)
     }
 
-    /// Takes the tags that the configuration says. What an operator changed stays for those keys of which
-    /// it says what it said before.
+    /// Applies the tags from the configuration. An operator's change to a key is kept unless the
+    /// configured value of that key has changed.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn configure_tags(&self, tags: Tags) -> Result<(), Ended> {
         self.request(Request::ConfigureTags(tags)).await
     }
 
-    /// Whether these fit beside the node's own tags.
+    /// Checks that these tags fit together with the node's built-in tags.
     ///
     /// # Errors
-    /// Which bound they break together.
+    /// The combined tags exceed a limit.
     pub fn check_tags(&self, given: Tags) -> Result<(), TagsError> {
         let mut own = self.me().tags;
         own.retain(|key, _| crate::tags::OWN.contains(&&**key));
         tags::merge(&NodeTags::new(own)?, given).map(drop)
     }
 
-    /// How the gossip of this node is.
+    /// Returns the current gossip status of this node.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn local_status(&self) -> Result<LocalStatus, Ended> {
         let (answer, answered) = oneshot::channel();
         self.request(Request::LocalStatus(answer)).await?;
         answered.await.map_err(|_| Ended)
     }
 
-    /// Tells all members an event.
+    /// Broadcasts a user event to all members.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn publish_event(&self, event: EventBody) -> Result<(), Ended> {
         self.request(Request::PublishEvent(event)).await
     }
 
-    /// Asks members. What comes back waits in the channel, at most [`limits::REPLIES`]; dropping
-    /// it is how to stop listening.
+    /// Sends a query to members. The returned channel queues up to [`limits::REPLIES`] replies.
+    /// Drop it to ignore further ones.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn ask(&self, query: QueryRequest) -> Result<mpsc::Receiver<QueryUpdate>, Ended> {
         let (asker, replies) = mpsc::channel(limits::REPLIES);
         self.request(Request::Ask(query, asker)).await?;
         Ok(replies)
     }
 
-    /// Answers a query that was heard as [`Notification::Query`]; only the first answer counts.
+    /// Answers a query that arrived as [`Notification::Query`]. Only the first answer counts.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn answer(&self, query: QueryKey, body: AnswerBody) -> Result<(), Ended> {
         self.request(Request::Answer(query, body)).await
     }
 
-    /// Takes a member that failed off the list, everywhere. Nothing happens to one that lives.
+    /// Removes a failed member from the list on all nodes. It has no effect on a live member.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn remove(&self, node: NodeId, how: Removal) -> Result<(), Ended> {
         self.request(Request::Remove(node, how)).await
     }
 
-    /// This node, as it sees itself.
+    /// This node's own entry in the member list.
     pub fn me(&self) -> Member {
         let members = self.members.borrow();
         let me = members.iter().find(|member| member.id == self.id);
         me.expect("the list has this node").clone()
     }
 
-    /// Waits for the end of the gossip.
+    /// Waits until gossip has stopped.
     pub async fn over(&self) {
         let mut state = self.watch_state();
-        // An error means that the gossip is over, which is what is waited for.
+        // An error also means that gossip has stopped.
         drop(
             state
                 .wait_for(|state| matches!(state, GossipState::Ended(_)))
@@ -415,12 +420,13 @@ impl Gossip {
         );
     }
 
-    /// What happens from here on, at most [`limits::NOTIFICATIONS`] waiting.
+    /// Subscribes to member events, user events and queries. Up to [`limits::NOTIFICATIONS`] are
+    /// queued.
     pub fn notifications(&self) -> broadcast::Receiver<Notification> {
         self.notifications.subscribe()
     }
 
-    /// What the clocks of other members say from here on, each as it is heard; at most [`limits::TIMES`] waiting.
+    /// Subscribes to the wall-clock readings of other members. Up to [`limits::TIMES`] are queued.
     pub fn times(&self) -> broadcast::Receiver<(NodeId, Timestamp)> {
         self.times.subscribe()
     }
@@ -436,15 +442,15 @@ impl Gossip {
         self.direct.subscribe()
     }
 
-    /// Seals and opens with these keys from soon on; the newest ones win.
+    /// Replaces the encryption keys and policy asynchronously. The latest call wins.
     pub fn set_secrecy(&self, secrecy: EncryptionConfig) {
         self.secrecy.send_replace(secrecy);
     }
 
-    /// The machine's counters.
+    /// The state machine's counters.
     ///
     /// # Errors
-    /// [`Ended`] if the gossip is over.
+    /// [`Ended`] if gossip has stopped.
     pub async fn stats(&self) -> Result<Stats, Ended> {
         let (answer, answered) = oneshot::channel();
         self.request(Request::Stats(answer)).await?;

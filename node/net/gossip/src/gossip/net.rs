@@ -1,5 +1,5 @@
-//! The sockets of one address: UDP never waits to send, speaks IPv4 through an IPv6 socket too; TCP
-//! listens beside it.
+//! The UDP socket and the TCP listener of the gossip address. Sends never block, and an IPv6 socket
+//! also serves IPv4 peers.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -24,7 +24,7 @@ impl Socket {
         let (socket, listener) = bind_both(address)?;
         socket.set_nonblocking(true)?;
         listener.set_nonblocking(true)?;
-        // Smaller buffers than wished for lose datagrams earlier, which the gossip bears.
+        // Smaller buffers only drop datagrams sooner, which gossip tolerates.
         let _smaller =
             rustix::net::sockopt::set_socket_recv_buffer_size(&socket, limits::SOCKET_BYTES);
         let _smaller =
@@ -37,12 +37,12 @@ impl Socket {
         })
     }
 
-    /// Where it is bound, with the port that the kernel chose.
+    /// The bound address, with the port that the kernel chose.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Where others open streams; given away once.
+    /// Takes the TCP listener. Panics on a second call.
     pub(super) fn take_listener(&mut self) -> TcpListener {
         self.listener.take().expect("the driver takes it once")
     }
@@ -52,8 +52,8 @@ impl Socket {
         self.socket.readable().await
     }
 
-    /// A datagram, if one waits. One that is too long is cut one byte beyond the bound, so that
-    /// the machine sees that it is.
+    /// Receives a datagram without blocking. An oversized one is truncated to one byte over the
+    /// limit, so that the state machine can detect it.
     pub(super) fn receive(&mut self) -> io::Result<Option<(SocketAddr, Bytes)>> {
         match self.socket.try_recv_from(&mut self.buffer[..]) {
             Ok((length, from)) => {
@@ -65,15 +65,15 @@ impl Socket {
         }
     }
 
-    /// Sends at once or not at all.
+    /// Sends a datagram, or fails if that would block.
     pub(super) fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         let to = mapped(to, self.address);
         self.socket.try_send_to(bytes, to).map(drop)
     }
 }
 
-/// One port for both. When any port will do, the kernel's choice for the one may be taken for the
-/// other.
+/// Binds UDP and TCP to the same port. With port 0 it retries, because the kernel's choice for UDP
+/// may be in use for TCP.
 fn bind_both(address: SocketAddr) -> io::Result<(std::net::UdpSocket, std::net::TcpListener)> {
     let mut tries = 0;
     loop {
@@ -86,12 +86,12 @@ fn bind_both(address: SocketAddr) -> io::Result<(std::net::UdpSocket, std::net::
     }
 }
 
-/// An IPv4 peer of an IPv6 socket, as IPv4.
+/// Converts an IPv4-mapped address to plain IPv4.
 fn canonical(from: SocketAddr) -> SocketAddr {
     SocketAddr::new(from.ip().to_canonical(), from.port())
 }
 
-/// An IPv4 peer as an IPv6 socket wants it.
+/// Maps an IPv4 address to IPv6 if the socket is bound to IPv6.
 fn mapped(to: SocketAddr, bound: SocketAddr) -> SocketAddr {
     match (to.ip(), bound) {
         (IpAddr::V4(ip), SocketAddr::V6(_)) => {

@@ -1,8 +1,7 @@
-//! Who joins is told with its name and tags: the gossip hears of a member first, and what it tells about
-//! itself a moment later.
+//! Delays a join event until the member's name and tags are known. Gossip learns of a member first,
+//! and receives its metadata shortly afterwards.
 //!
-//! What lives here holds the word back for that moment. What deliberately does not: the list of members,
-//! which shows everybody at once.
+//! The member list is not delayed: it shows every member immediately.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +11,14 @@ use tokio::time::Instant;
 
 use crate::limits;
 
-/// Members that joined and have not said who they are. Bounded by the list of members.
+/// Members that have joined and whose name and tags have not arrived. Bounded by the member list.
 #[derive(Debug, Default)]
 pub(super) struct PendingJoins {
     waiting: BTreeMap<NodeId, (Instant, Member)>,
 }
 
 impl PendingJoins {
-    /// What is to be told for what happened, in order.
+    /// Handles an event, and returns the events to publish, in order.
     pub fn take(&mut self, event: MemberEvent, now: Instant) -> Vec<MemberEvent> {
         match event {
             MemberEvent::Joined(member) if !is_described(&member) => {
@@ -56,12 +55,12 @@ impl PendingJoins {
         }
     }
 
-    /// When somebody has been waited for for long enough.
+    /// When the earliest pending join times out.
     pub fn due(&self) -> Option<Instant> {
         self.waiting.values().map(|(until, _)| *until).min()
     }
 
-    /// Those that are told as they are.
+    /// Takes the joins that have timed out. They are published without metadata.
     pub fn late(&mut self, now: Instant) -> Vec<MemberEvent> {
         let late = self.waiting.extract_if(.., |_, (until, _)| *until <= now);
         late.map(|(_, (_, member))| MemberEvent::Joined(member))
@@ -69,7 +68,8 @@ impl PendingJoins {
     }
 }
 
-/// Every node has tags of its own, and tells them with its name; a new life has none until then.
+/// Whether a member's metadata has arrived. Every node has built-in tags, which it sends with its
+/// name. A new generation has no tags until then.
 fn is_described(member: &Member) -> bool {
     member.name.is_some() && !member.tags.is_empty()
 }

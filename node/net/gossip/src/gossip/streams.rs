@@ -1,8 +1,7 @@
-//! The gossip's TCP: streams that the machine wants, and those that others open. A frame is four
-//! bytes of length and as many of its body.
+//! Gossip's outgoing and incoming TCP streams. A frame is a four-byte length followed by the body.
 //!
-//! What lives here bounds them in number, size and time, and decides nothing else; what a frame says
-//! is the machine's.
+//! This module limits the streams' number, size and duration. The state machine interprets the
+//! frames.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +21,7 @@ use tracing::debug;
 
 use crate::limits;
 
-/// What happened on a stream.
+/// An event on a stream.
 #[derive(Debug)]
 pub(super) enum StreamEvent {
     Frame {
@@ -32,29 +31,29 @@ pub(super) enum StreamEvent {
     },
     Closed {
         stream: StreamId,
-        /// What was wrong with what came, if that is why.
+        /// The protocol violation that closed the stream, if any.
         fault: Option<Fault>,
     },
 }
 
-/// What is wrong with what came on a stream.
+/// A protocol violation on a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
-    /// A frame says to be empty, or longer than any may be.
+    /// A frame's length is zero or exceeds the limit.
     Length,
-    /// A frame ends before its end.
+    /// A frame is truncated.
     Cut,
-    /// A frame, or the end of all, took too long.
+    /// A frame or the whole stream timed out.
     Late,
-    /// There are more frames than either side may have to say.
+    /// The peer sent too many frames.
     Many,
 }
 
 impl Fault {
-    /// All of them, in order.
+    /// All variants, in declaration order.
     pub const ALL: [Fault; 4] = [Fault::Length, Fault::Cut, Fault::Late, Fault::Many];
 
-    /// The word for it, as a metric's label.
+    /// The metric label.
     pub fn as_str(self) -> &'static str {
         match self {
             Fault::Length => "frame_length",
@@ -86,9 +85,9 @@ pub(super) struct Streams {
     listener: TcpListener,
     sender: mpsc::Sender<StreamEvent>,
     events: mpsc::Receiver<StreamEvent>,
-    /// What is to be sent on each; without one the stream ends once all before is sent.
+    /// The send queue of each stream. Removing it closes the stream after the queued frames.
     queues: BTreeMap<StreamId, mpsc::Sender<Bytes>>,
-    /// Open ones that others opened.
+    /// The number of open incoming streams.
     taken: usize,
     accepted: u64,
 }
@@ -106,8 +105,8 @@ impl Streams {
         }
     }
 
-    /// Waits for something to happen. Streams of others are taken as long as there are few; the rest
-    /// waits in the kernel.
+    /// Waits for the next event. Accepts incoming streams up to [`limits::STREAMS_TAKEN`]; further
+    /// ones wait in the kernel's backlog.
     pub async fn next(&mut self) -> StreamEvent {
         loop {
             tokio::select! {
@@ -122,7 +121,7 @@ impl Streams {
                     match taken {
                         Ok((socket, from)) => self.take(socket, from),
                         Err(error) => {
-                            // Most likely no descriptors are left; some come back with time.
+                            // Probably out of file descriptors, so pause before retrying.
                             debug!(%error, "cannot accept a gossip stream");
                             tokio::time::sleep(limits::ACCEPT_RETRY).await;
                         }
@@ -174,7 +173,7 @@ impl Streams {
         });
     }
 
-    /// Sends a frame. One that finds its queue full ends its stream.
+    /// Queues a frame. If the queue is full, the stream is closed.
     pub fn send(&mut self, stream: StreamId, bytes: Bytes) {
         if let Some(queue) = self.queues.get(&stream)
             && queue.try_send(bytes).is_err()
@@ -183,7 +182,7 @@ impl Streams {
         }
     }
 
-    /// Ends a stream once all is sent.
+    /// Closes a stream after its queued frames are sent.
     pub fn close(&mut self, stream: StreamId) {
         self.queues.remove(&stream);
     }
@@ -202,11 +201,11 @@ async fn end(
         Some(Broken::Fault(fault)) => Some(fault),
         Some(Broken::System(_)) | None => None,
     };
-    // Nobody listens any more when the gossip is over.
+    // The receiver is dropped when gossip stops.
     let _over = sender.send(StreamEvent::Closed { stream, fault }).await;
 }
 
-/// Carries frames both ways until either side has no more to say.
+/// Transfers frames in both directions until either side finishes.
 async fn exchange(
     socket: TcpStream,
     stream: StreamId,
@@ -239,7 +238,7 @@ async fn read(
     from: SocketAddr,
     sender: &mpsc::Sender<StreamEvent>,
 ) -> Result<(), Broken> {
-    // What either side says takes less than what it may.
+    // A correct peer stays below this limit.
     for _ in 0..2 * STREAM_FRAMES {
         let Some(bytes) = timeout(limits::STREAM_FRAME, frame(&mut socket)).await?? else {
             return Ok(());
@@ -256,7 +255,7 @@ async fn read(
     Err(Broken::Fault(Fault::Many))
 }
 
-/// The next frame; none at the end of the stream.
+/// Reads the next frame. `None` at the end of the stream.
 pub(super) async fn frame(socket: &mut (impl AsyncRead + Unpin)) -> Result<Option<Bytes>, Broken> {
     let mut length = [0; 4];
     match socket.read_exact(&mut length).await {

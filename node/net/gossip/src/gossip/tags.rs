@@ -1,5 +1,5 @@
-//! The tags of this node: its own, which tell others what it is and where, and those that an
-//! operator gave it.
+//! This node's tags: the built-in ones, which advertise its roles and addresses, and those that an
+//! operator sets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,39 +11,39 @@ use thiserror::Error;
 
 use crate::tags::{ANY_LANE, LANES, OWN};
 
-/// A change of the tags that an operator gave.
+/// A change to the operator's tags.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TagChange {
-    /// New ones, and new values.
+    /// The tags to add or overwrite.
     pub set: BTreeMap<Arc<str>, Arc<str>>,
-    /// Those that go; one that is not there is no error.
+    /// The keys to remove. A missing key is not an error.
     pub delete: Vec<Arc<str>>,
 }
 
 /// Why a change is refused. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TagRefusal {
-    /// The node itself says what that tag is.
+    /// The key is reserved for a built-in tag.
     #[error("tag '{0}' is reserved; choose another key")]
     Own(Arc<str>),
-    /// All tags together break a bound.
+    /// The combined tags exceed a limit.
     #[error(transparent)]
     Bound(#[from] TagsError),
 }
 
-/// The tags that an operator gave: those of the configuration, and what was changed since.
+/// The operator's tags: those in the configuration, and later changes.
 ///
-/// For each key the last word counts. A change holds over restarts, until the configuration says
-/// something else of that key.
+/// For each key, the latest write wins. A change survives restarts until the configured value of
+/// its key changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Given {
     configured: Tags,
-    /// Other values, and `None` where a key is taken away.
+    /// Overrides of the configured tags. `None` deletes a key.
     changed: BTreeMap<Arc<str>, Option<Arc<str>>>,
 }
 
 impl Given {
-    /// Takes what the configuration says.
+    /// Replaces the configured tags, and drops the overrides of keys whose value has changed.
     pub fn configure(&mut self, configured: Tags) {
         let old = std::mem::replace(&mut self.configured, configured);
         let same = |key: &Arc<str>| old.get(key) == self.configured.get(key);
@@ -54,7 +54,7 @@ impl Given {
         let deleted = change.delete.into_iter().map(|key| (key, None));
         let set = (change.set.into_iter()).map(|(key, value)| (key, Some(value)));
         self.changed.extend(deleted.chain(set));
-        // What says the same as the configuration is no change.
+        // Drop the overrides that equal the configured value.
         let configured = &self.configured;
         self.changed
             .retain(|key, value| configured.get(key) != value.as_ref());
@@ -72,7 +72,7 @@ impl Given {
     }
 }
 
-/// Both kinds.
+/// The built-in tags and the operator's tags.
 #[derive(Debug)]
 pub(super) struct TagBook {
     own: NodeTags,
@@ -82,18 +82,18 @@ pub(super) struct TagBook {
 }
 
 impl TagBook {
-    /// Those that the node starts with.
     pub fn new(own: NodeTags, given: Given) -> TagBook {
         let lanes = None;
         TagBook { own, given, lanes }
     }
 
-    /// What an operator gave.
+    /// The operator's tags.
     pub fn given(&self) -> &Given {
         &self.given
     }
 
-    /// All that is told: what was given as far as it fits beside the node's own.
+    /// The tags to advertise. If the operator's tags do not fit with the built-in ones, it falls
+    /// back to the configured tags, and then to none.
     pub fn advertised(&self) -> NodeTags {
         let given = [self.given.all(), self.given.configured.clone()];
         let fitting = given
@@ -117,19 +117,17 @@ impl TagBook {
         self.advertised()
     }
 
-    /// Takes other own ones.
     pub fn set_own(&mut self, own: NodeTags) -> NodeTags {
         self.own = own;
         self.advertised()
     }
 
-    /// Takes what the configuration says.
     pub fn configure(&mut self, configured: Tags) -> NodeTags {
         self.given.configure(configured);
         self.advertised()
     }
 
-    /// Changes those that were given.
+    /// Changes the operator's tags, and returns the tags to advertise.
     pub fn change(&mut self, change: TagChange) -> Result<NodeTags, TagRefusal> {
         let mut keys = change.set.keys().chain(&change.delete);
         if let Some(own) = keys.find(|key| OWN.contains(&&***key)) {
@@ -143,7 +141,7 @@ impl TagBook {
     }
 }
 
-/// Own and given tags together, if they break no bound.
+/// Merges built-in and operator tags. Fails if the result exceeds a limit.
 pub(super) fn merge(own: &NodeTags, given: Tags) -> Result<NodeTags, TagsError> {
     let own = own.get().iter();
     let own = own.map(|(key, value)| (Arc::clone(key), Arc::clone(value)));

@@ -1,4 +1,4 @@
-//! The shell's part of events and queries: who waits for which answers, and who listens.
+//! Delivers events to subscribers, and query replies to their callers.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +8,27 @@ use tokio::sync::{broadcast, mpsc};
 
 use crate::limits;
 
-/// Something that this node sees happen.
+/// A member event, user event or query that this node has received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notification {
     /// The list of members changed.
     Member(MemberEvent),
-    /// Somebody told an event.
+    /// A user event.
     Event(UserEvent),
-    /// Somebody asks, and this node may answer. Never one of those that nodes ask among
-    /// themselves.
+    /// A query that this node may answer. Internal queries are not included.
     Query(Query),
 }
 
-/// What comes back of a query.
+/// An item in the result stream of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueryUpdate {
     /// An acknowledgement or an answer.
     Reply(Reply),
-    /// The last there is.
+    /// The query has ended. This is the last item.
     End(QueryEnd),
 }
 
-/// Queries of this node's own, by token.
+/// This node's open queries, by token.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     askers: BTreeMap<QueryToken, mpsc::Sender<QueryUpdate>>,
@@ -37,7 +36,7 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// A token for one more.
+    /// Registers a query and returns its token.
     pub fn add(&mut self, asker: mpsc::Sender<QueryUpdate>) -> QueryToken {
         self.last += 1;
         let token = QueryToken(self.last);
@@ -45,8 +44,8 @@ impl Waiting {
         token
     }
 
-    /// Passes a reply on. False if its reader is too slow, so that it is lost; one that is gone
-    /// misses nothing.
+    /// Forwards a reply. Returns false if it was dropped because the caller's queue is full. A
+    /// closed queue does not count.
     pub fn reply(&self, token: QueryToken, reply: Reply) -> bool {
         let Some(asker) = self.askers.get(&token) else {
             return true;
@@ -55,7 +54,7 @@ impl Waiting {
         !matches!(sent, Err(mpsc::error::TrySendError::Full(_)))
     }
 
-    /// Ends one. The channel closes, so a reader that is too slow for the word sees it all the same.
+    /// Ends a query. A caller whose queue is full misses `End`, but sees the channel close.
     pub fn end(&mut self, token: QueryToken, end: QueryEnd) {
         if let Some(asker) = self.askers.remove(&token) {
             let _closes = asker.try_send(QueryUpdate::End(end));
@@ -63,7 +62,7 @@ impl Waiting {
     }
 }
 
-/// A channel that everyone who wants may listen to; who is too slow is told how much it missed.
+/// Creates the broadcast channel. A lagging subscriber learns how many notifications it missed.
 pub(super) fn notifications() -> broadcast::Sender<Notification> {
     broadcast::channel(limits::NOTIFICATIONS).0
 }

@@ -1,4 +1,4 @@
-//! Gathering what happens to members for a moment, so that a script runs once for many.
+//! Coalesces member events briefly, so that a script runs once for many of them.
 //!
 //! Source: Serf, whose agent waits for a second of quiet, and for three at most.
 
@@ -14,12 +14,13 @@ use super::job::Trigger;
 use crate::gossip::Notification;
 use crate::limits;
 
-/// What waits to be told to scripts. Bounded by the members, and by the names of events that allow it.
+/// The events that wait for handlers. Bounded by the number of members and of event names that
+/// allow coalescing.
 #[derive(Debug, Default)]
 pub struct Coalescer {
-    /// The newest that is known of each member.
+    /// The latest state of each member.
     known: BTreeMap<NodeId, Member>,
-    /// What happened to members, the last of each.
+    /// The latest pending event type of each member.
     members: BTreeMap<NodeId, &'static str>,
     events: BTreeMap<String, Vec<UserEvent>>,
     since: Option<Instant>,
@@ -27,7 +28,7 @@ pub struct Coalescer {
 }
 
 impl Coalescer {
-    /// With the members that are known at the start.
+    /// Creates a coalescer with the members that are already known.
     pub fn new(members: &[Member]) -> Coalescer {
         let known = members.iter().map(|member| (member.id, member.clone()));
         Coalescer {
@@ -36,12 +37,12 @@ impl Coalescer {
         }
     }
 
-    /// The node itself is the first that joins.
+    /// Queues the `member-join` event of this node itself.
     pub fn starts(&mut self, me: Member, now: Instant) {
         self.note(me, "member-join", now);
     }
 
-    /// Takes what happens; what need not wait is given back.
+    /// Queues a notification, or returns it as a trigger if it is not coalesced.
     pub fn take(&mut self, notification: Notification, now: Instant) -> Option<Trigger> {
         if is_internal(&notification) {
             return None;
@@ -77,7 +78,7 @@ impl Coalescer {
     fn note(&mut self, member: Member, word: &'static str, now: Instant) {
         let id = member.id;
         self.known.insert(id, member);
-        // Who joins tells its name and tags a moment later: that is part of joining.
+        // A member's name and tags arrive just after its join, and are no separate update.
         let joins = self.members.get(&id) == Some(&"member-join");
         if !(joins && word == "member-update") {
             self.members.insert(id, word);
@@ -103,13 +104,14 @@ impl Coalescer {
         self.last = Some(now);
     }
 
-    /// When what waits is to be flushed.
+    /// When the pending events are due.
     pub fn due(&self) -> Option<Instant> {
         let quiet = self.last? + limits::HANDLER_COALESCE;
         Some(quiet.min(self.since? + limits::HANDLER_COALESCE_MOST))
     }
 
-    /// All that waits, by kind; members whose name is not known yet wait on.
+    /// Takes the pending events if they are due, grouped by type. Members without a known name stay
+    /// pending.
     pub fn flush(&mut self, now: Instant) -> Vec<Trigger> {
         if self.due().is_none_or(|due| now < due) {
             return Vec::new();

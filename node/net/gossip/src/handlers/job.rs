@@ -1,4 +1,4 @@
-//! One run of a script: the variables and the input that Serf's scripts expect.
+//! One invocation of a script, with the environment and input that Serf's scripts expect.
 
 use std::fmt::Write;
 
@@ -8,19 +8,19 @@ use shoal_membership::{Query, QueryKey, UserEvent};
 use super::{Dialect, role};
 use crate::tags::OWN;
 
-/// What scripts run on.
+/// An event that triggers handlers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trigger {
-    /// Something happened to members, by one of Serf's words.
+    /// Members changed. The string is Serf's event type, such as `member-join`.
     Members(&'static str, Vec<Member>),
-    /// Somebody told an event.
+    /// A user event.
     Event(UserEvent),
-    /// Somebody asks.
+    /// A query.
     Query(Query),
 }
 
 impl Trigger {
-    /// Serf's word for it.
+    /// Serf's name for the event type.
     pub fn word(&self) -> &'static str {
         match self {
             Trigger::Members(word, _) => word,
@@ -39,12 +39,12 @@ impl Trigger {
     }
 }
 
-/// What one run of a script is given.
+/// The inputs of one invocation of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
-    /// Variables beside those of the node's own environment.
+    /// Variables that are added to the node's environment.
     pub variables: Vec<(String, String)>,
-    /// Standard input, all of it.
+    /// The complete standard input.
     pub input: Vec<u8>,
     /// The query that its output answers.
     pub answers: Option<QueryKey>,
@@ -53,7 +53,7 @@ pub struct Job {
 }
 
 impl Job {
-    /// For a node, on an occasion.
+    /// Builds the invocation for a trigger on the node `me`.
     pub fn of(me: &Member, trigger: &Trigger, dialect: Dialect) -> Job {
         let me = &visible(me, dialect);
         let name = me.name.as_ref().map_or("", |name| name.as_str());
@@ -100,7 +100,7 @@ fn visible(member: &Member, dialect: Dialect) -> Member {
     member
 }
 
-/// A payload, ended by a line's end so that a shell's `read` takes it.
+/// Appends a newline to a non-empty payload that lacks one, for a shell's `read`.
 fn ended(payload: &[u8]) -> Vec<u8> {
     let mut input = payload.to_vec();
     if !input.is_empty() && input.last() != Some(&b'\n') {

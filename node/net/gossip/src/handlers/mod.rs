@@ -1,8 +1,7 @@
-//! Event handlers: scripts that run on what happens among the members, as Serf runs them.
+//! Event handlers: scripts that run on member events, user events and queries, as in Serf.
 //!
-//! What lives here: which script runs when, with which environment and input, and the bounds on
-//! all of it. What deliberately does not: the gossip, and anything that decides by a script but
-//! the answer of a query.
+//! This module decides which script runs when, with which environment and input, and within which
+//! limits. A script's output is used only as the answer to a query.
 //!
 //! Source: Serf's documentation of event handlers; its scripts run unchanged.
 
@@ -29,7 +28,7 @@ use job::Job;
 pub use job::Trigger;
 pub use spec::HandlerSpec;
 
-/// Each is shown from the start, so that the first one is a change.
+/// Each outcome is exported as zero at startup, so that its first occurrence shows as an increase.
 const OUTCOMES: [&str; 5] = ["succeeded", "failed", "slow", "dropped", "missed"];
 
 /// The rules by which handlers run.
@@ -44,7 +43,7 @@ pub enum Dialect {
 /// Scripts with their jobs, which run in order.
 type Queue = mpsc::Sender<(Arc<str>, Job)>;
 
-/// Gives running handlers other specifications.
+/// A handle that reconfigures the running handlers.
 #[derive(Clone, Debug)]
 pub struct Handlers {
     specs: watch::Sender<Arc<[HandlerSpec]>>,
@@ -52,7 +51,7 @@ pub struct Handlers {
 }
 
 impl Handlers {
-    /// Other scripts from here on; what runs or waits is not cut off.
+    /// Replaces the handlers. Running and queued invocations still finish.
     pub fn set(&self, specs: Vec<HandlerSpec>) {
         self.specs.send_replace(specs.into());
     }
@@ -75,13 +74,13 @@ impl Handlers {
     }
 }
 
-/// Starts the handlers of a node. They end with its gossip.
+/// Starts a node's handlers. They stop when gossip stops.
 pub fn start(gossip: Gossip, specs: Vec<HandlerSpec>, dialect: Dialect) -> Handlers {
     for outcome in OUTCOMES {
         counter(&catalogue::HANDLER_RUNS, &[outcome]).increment(0);
     }
     let (sender, watched) = watch::channel(Arc::from(specs));
-    // Before it returns: the node may join at once.
+    // Subscribe before returning, because the node may join immediately.
     let known = (gossip.notifications(), Coalescer::new(&gossip.members()));
     tokio::spawn(serve(gossip, known, watched, dialect));
     Handlers {
@@ -90,7 +89,7 @@ pub fn start(gossip: Gossip, specs: Vec<HandlerSpec>, dialect: Dialect) -> Handl
     }
 }
 
-/// One script with what waits for it: what happened first runs first.
+/// A handler and its FIFO queue of invocations.
 struct Worker {
     spec: HandlerSpec,
     jobs: Queue,
@@ -113,7 +112,7 @@ async fn serve(
         &watched.borrow_and_update(),
         Vec::new(),
     );
-    // Whether others may still come.
+    // Whether the specifications can still change.
     let mut told = true;
     loop {
         let due = coalescer.due();
@@ -143,7 +142,7 @@ async fn serve(
     }
 }
 
-/// One for each specification; who has one already goes on, with all that waits.
+/// Returns one worker per specification. An unchanged handler keeps its worker and queue.
 fn assign_workers(
     gossip: &Gossip,
     shared: Option<&Queue>,
@@ -175,7 +174,7 @@ async fn work(gossip: Gossip, mut jobs: mpsc::Receiver<(Arc<str>, Job)>) {
     while let Some((script, job)) = jobs.recv().await {
         let answered = run::run(&script, &job).await;
         if let (Some(key), Some(body)) = (job.answers, answered) {
-            // The gossip's end is seen by who drives this.
+            // This fails only if gossip has stopped, which the node detects elsewhere.
             let _ended = gossip.answer(key, body).await;
         }
     }
@@ -209,13 +208,13 @@ async fn dispatch(gossip: &Gossip, dialect: Dialect, workers: &[Worker], trigger
     }
 }
 
-/// The role that Serf's scripts are told: the tag `role`, or what the node is.
+/// The role that scripts see: the tag `role`, or else the built-in tag `roles`.
 fn role(member: &Member) -> &str {
     let tag = member.tags.get("role").or_else(|| member.tags.get("roles"));
     tag.map_or("", |role| role)
 }
 
-/// Whether a happening may be of use to a handler.
+/// Whether an event or query is internal, and so hidden from handlers.
 fn is_internal(notification: &Notification) -> bool {
     match notification {
         Notification::Event(event) => event.name.is_internal(),

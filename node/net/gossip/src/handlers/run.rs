@@ -1,7 +1,7 @@
-//! Running a script: one at a time for each handler, with bounds on what is kept of its output.
+//! Runs a handler's script, one invocation at a time, and keeps a bounded part of its output.
 //!
-//! As in Serf, a script may take its time, and what it starts beside itself outlives it: nothing is
-//! killed. What deliberately does not live here: when it runs, and what its answer is for.
+//! As in Serf, nothing is killed: a script has no time limit, and its background processes outlive
+//! it.
 
 use std::process::{ExitStatus, Stdio};
 
@@ -20,19 +20,19 @@ use crate::limits;
 /// Where the `serf` command connects. A value in the node's own environment takes precedence.
 const RPC_VARIABLE: &str = "SERF_RPC_ADDR";
 
-/// Places for scripts that run, whatever the configuration said when they began.
+/// Limits the running scripts, including those of handlers removed from the configuration.
 static RUNNING: Semaphore = Semaphore::const_new(limits::HANDLERS_RUNNING);
 /// Keeps the handlers of the node's own leave from overlapping with queued ones, in Serf's dialect.
 static RUNNING_ALONE: Semaphore = Semaphore::const_new(1);
-/// Places for scripts that ended and left something behind that may still write.
+/// Limits the exited scripts whose pipes a background process still holds open.
 static DRAINING: Semaphore = Semaphore::const_new(limits::HANDLERS_DRAINED);
 
 fn count(outcome: &'static str) {
     counter(&catalogue::HANDLER_RUNS, &[outcome]).increment(1);
 }
 
-/// Runs a script to its end, however long that takes, and gives what it wrote to standard output as
-/// an answer, if it wrote anything and succeeded.
+/// Runs a script to completion, without a time limit. Returns its standard output as an answer, if
+/// it succeeded and printed anything.
 pub async fn run(script: &str, job: &Job) -> Option<AnswerBody> {
     let places = match job.dialect {
         Dialect::Native => &RUNNING,
@@ -87,7 +87,7 @@ struct Output {
     errors: Vec<u8>,
 }
 
-/// What a script writes to, and with it whatever it started.
+/// The output pipes of a script, which its child processes inherit.
 struct Pipes {
     out: Option<ChildStdout>,
     errors: Option<ChildStderr>,
@@ -102,7 +102,7 @@ async fn supervise(script: &str, child: &mut Child, input: &[u8]) -> Output {
     let (mut out, mut errors) = (Vec::new(), Vec::new());
     let write = async {
         if let Some(mut stdin) = stdin {
-            // A script need not read what it is given.
+            // The script need not read its input.
             let _unread = stdin.write_all(input).await;
         }
     };
@@ -124,7 +124,7 @@ async fn supervise(script: &str, child: &mut Child, input: &[u8]) -> Output {
     }
 }
 
-/// Waits for the end of the script itself. False beside it if somebody else still holds its pipes.
+/// Waits for the script to exit. The flag is false if another process still holds its pipes.
 async fn wait_for_exit(
     script: &str,
     child: &mut Child,
@@ -146,14 +146,13 @@ async fn wait_for_exit(
         }
     };
     if !silent {
-        // What it wrote last may still be on its way.
+        // Its last output may still be in the pipes.
         silent = timeout(limits::HANDLER_OUTPUT_WAIT, talk).await.is_ok();
     }
     (status, silent)
 }
 
-/// Reads what is written by those whom a script left behind, so that none of them ends by a broken
-/// pipe.
+/// Keeps reading the output of a script's background processes, so that they get no `SIGPIPE`.
 fn drain_in_background(script: &str, mut pipes: Pipes) {
     let Ok(place) = DRAINING.try_acquire() else {
         tracing::warn!(
@@ -173,7 +172,8 @@ fn drain_in_background(script: &str, mut pipes: Pipes) {
     });
 }
 
-/// Reads a stream to its end and keeps its beginning; the rest is dropped, so that nobody waits.
+/// Reads a stream to its end and keeps the start. The rest is discarded, so the writer never
+/// blocks.
 async fn head(stream: &mut Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
     let Some(stream) = stream else {
         return;
@@ -246,7 +246,8 @@ mod tests {
         assert_eq!(run(script, &serf).await.unwrap().into_bytes(), "a\nb\nc\n");
     }
 
-    /// Time runs as fast as nothing else happens: whatever waited for a script has been over for long.
+    /// The paused clock advances automatically, so any timeout would expire before the script
+    /// exits.
     #[tokio::test(start_paused = true)]
     async fn a_slow_script_is_waited_for() {
         let slow = said("sleep 0.3; echo at last", b"").await;
@@ -257,7 +258,7 @@ mod tests {
     async fn a_background_process_outlives_its_script() {
         let folder = tempfile::tempdir().expect("a folder");
         let (go, went) = (folder.path().join("go"), folder.path().join("went"));
-        // It waits for the word, writes to the script's output, and then elsewhere.
+        // The background process waits on the FIFO, prints a line, and then creates a file.
         let script = format!(
             "mkfifo {go}; (read word < {go}; echo late; echo \"$word\" > {went}.new; \
              mv {went}.new {went}) & echo ready",

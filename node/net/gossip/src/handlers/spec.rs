@@ -1,11 +1,11 @@
-//! What stands in the configuration: `[TYPE[:NAME][,TYPE…]=]SCRIPT`.
+//! Parses a handler's specification: `[TYPE[:NAME][,TYPE…]=]SCRIPT`.
 
 use std::sync::Arc;
 
 use super::Dialect;
 use super::job::Trigger;
 
-/// Serf's words for what a script can be run on.
+/// Serf's event types.
 const WORDS: &[&str] = &[
     "*",
     "member-join",
@@ -17,26 +17,26 @@ const WORDS: &[&str] = &[
     "query",
 ];
 
-/// A script, and on what it runs.
+/// A script, and the events that trigger it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerSpec {
-    /// Type and name, as `user:deploy`; everything if there is none.
+    /// The event filters, such as `user:deploy`. Empty matches all events.
     pub on: Vec<Arc<str>>,
-    /// Given to `/bin/sh -c`.
+    /// The command line for `/bin/sh -c`.
     pub script: Arc<str>,
 }
 
 impl HandlerSpec {
-    /// Reads one.
+    /// Parses a specification.
     ///
     /// # Errors
-    /// A text that says what is wrong with it.
+    /// The script is missing, or an event type is unknown.
     pub fn parse(text: &str) -> Result<HandlerSpec, String> {
         let (filter, script) = match text.split_once('=') {
             Some((filter, script)) if filter.split(',').all(looks_like_type) => {
                 (Some(filter), script)
             }
-            // A script may well have a sign of equality in it.
+            // The script itself may contain `=`.
             Some(_) | None => (None, text),
         };
         if script.trim().is_empty() {
@@ -81,7 +81,7 @@ pub fn selects(kind: &str, trigger: &Trigger) -> bool {
     }
 }
 
-/// Whether a text means a type, if a wrong one.
+/// Whether a string looks like an event type, even a misspelled one.
 fn looks_like_type(text: &str) -> bool {
     let kind = text.split(':').next().unwrap_or_default();
     is_type(text) || (!kind.is_empty() && kind.bytes().all(|b| b.is_ascii_lowercase() || b == b'-'))

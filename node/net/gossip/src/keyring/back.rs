@@ -1,8 +1,8 @@
-//! A node that was away while its cluster changed keys: it seals as the others do again, and forgets what
-//! they have forgotten.
+//! Catches up with key rotations that happened while this node was offline. The node adopts the
+//! cluster's primary key, and removes the keys that the cluster has removed.
 //!
-//! What deliberately does not live here: a way back for a node that has none of the keys in use. Nobody sends
-//! it one: only a key that was taken away could seal that, and it may have been taken away because it leaked.
+//! A node that has none of the current keys cannot catch up. Sending it one would require
+//! encrypting with a removed key, which may have leaked.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use super::cluster::{Told, ask_one};
 use super::{Change, Keys};
 use crate::limits::KEYS_ASK_AGAIN;
 
-/// Keeps the keyring as the cluster has it, until the gossip ends. The receiver tells with which key the
-/// cluster turned out to seal.
+/// Keeps the keyring in step with the cluster until gossip stops. `primary_key` reports the key
+/// with which the cluster encrypts.
 pub async fn follow(mut primary_key: watch::Receiver<Option<KeyId>>, keys: Arc<Keys>) {
     let mut up_to_date = false;
     loop {
@@ -39,8 +39,8 @@ pub async fn follow(mut primary_key: watch::Receiver<Option<KeyId>>, keys: Arc<K
     }
 }
 
-/// Forgets the keys that others were told to forget meanwhile. One of them is asked, once there is one; who
-/// has one key only has nothing to forget.
+/// Asks one live member which keys were removed, and removes them here. Waits until there is such a
+/// member. Does nothing if the keyring has only one key.
 async fn forget_with_others(keys: &Arc<Keys>) {
     let me = keys.gossip.me().id;
     let mut members = keys.gossip.watch_members();
@@ -62,7 +62,7 @@ async fn forget_with_others(keys: &Arc<Keys>) {
     }
 }
 
-/// The next member by id that can be asked, so that not all ask the same one.
+/// The next live, named member in id order, so that nodes spread their queries.
 fn neighbour(members: &[Member], me: NodeId) -> Option<Member> {
     let can = |member: &&Member| {
         member.id != me && member.status == MemberStatus::Alive && member.name.is_some()
@@ -71,7 +71,7 @@ fn neighbour(members: &[Member], me: NodeId) -> Option<Member> {
     next.or_else(|| members.iter().find(can)).cloned()
 }
 
-/// Those of a node's own keys that another one was told to forget; never the one that it seals with.
+/// This node's keys that another member has removed, except the primary key.
 fn outdated(own: &[String], told: &Told) -> Vec<KeyId> {
     let forgotten = own.iter().skip(1).filter(|id| told.forgotten.contains(id));
     forgotten

@@ -1,7 +1,8 @@
-//! The keyrings of all members: asked and changed by queries that nodes put to each other.
+//! Lists and changes the keyrings of all members through internal queries.
 //!
-//! A key travels in the gossip itself, sealed with the keys that are there. So a node asks and answers
-//! only while it seals what it sends and takes nothing plain; else a stranger could listen, or ask.
+//! Keys travel in gossip, encrypted with the existing keys. A node therefore sends and answers
+//! these queries only while encryption is required. Otherwise an unverified peer could read or send
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use super::{Change, Keys};
 use crate::gossip::{Gossip, QueryUpdate};
 use crate::limits::KEYRING_ANSWERS;
 
-/// What a node asks others to do; none to list only. Without `Debug`, as it may hold a key.
+/// A keyring request. Without a change, it only lists the keys. It has no `Debug`, because it may
+/// hold a key.
 #[derive(Serialize, Deserialize)]
 struct Asked {
     install: Option<String>,
@@ -58,34 +60,34 @@ impl Asked {
     }
 }
 
-/// What a node says of its own keyring.
+/// A node's response to a keyring request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Told {
     /// Why the change was not made; empty if it was.
     pub error: String,
-    /// The ids of its keys, the one that it seals with first.
+    /// The ids of its keys, primary key first.
     pub keys: Vec<String>,
-    /// The ids of those that it was told to forget last, and has not been given again.
+    /// The ids of the keys that it removed most recently and has not installed again.
     #[serde(default)]
     pub forgotten: Vec<String>,
 }
 
-/// What all members say.
+/// The responses of all members to a keyring request.
 #[derive(Clone, Debug)]
 pub struct Answers {
-    /// Living members, this node too.
+    /// The live members, including this node.
     pub members: Vec<Member>,
-    /// What those that answered said.
+    /// The responses, by node.
     pub told: BTreeMap<NodeId, Told>,
 }
 
-/// Why nobody was asked.
+/// Why a keyring request was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// The gossip is over.
+    /// Gossip has stopped.
     #[error("this node is leaving")]
     Ended,
-    /// A stranger could listen or answer.
+    /// Encryption is not required, so an unverified peer could read or answer the request.
     #[error("gossip_encryption is {mode} here, so keys cannot be sent over gossip", mode = key_text::policy(*.0))]
     NotEncrypted(Policy),
 }
@@ -99,7 +101,7 @@ impl Answers {
             .filter(|member| !told.contains_key(&member.id))
     }
 
-    /// Members that did not do what was asked, each with its reason.
+    /// The members that reported an error, each with its message.
     pub fn failed(&self) -> impl Iterator<Item = (&Member, &str)> {
         self.members.iter().filter_map(|member| {
             let told = self.told.get(&member.id)?;
@@ -107,12 +109,12 @@ impl Answers {
         })
     }
 
-    /// Whether every member answered and did what was asked.
+    /// Whether every member responded without an error.
     pub fn is_complete(&self) -> bool {
         self.silent().next().is_none() && self.failed().next().is_none()
     }
 
-    /// For each key, how many members have it, and how many seal with it.
+    /// For each key, the numbers of members that have it and that use it as their primary key.
     pub fn keys(&self) -> BTreeMap<&str, (usize, usize)> {
         let mut keys = BTreeMap::<&str, (usize, usize)>::new();
         for told in self.told.values() {
@@ -126,7 +128,7 @@ impl Answers {
     }
 }
 
-/// Answers what other members ask, until the gossip ends.
+/// Answers the keyring requests of other members, until gossip stops.
 pub async fn serve(mut asked: mpsc::Receiver<Query>, keys: Arc<Keys>, gossip: Gossip) {
     while let Some(query) = asked.recv().await {
         if query.name != name() {
@@ -146,7 +148,7 @@ pub async fn serve(mut asked: mpsc::Receiver<Query>, keys: Arc<Keys>, gossip: Go
 fn answer(keys: &Keys, payload: &[u8]) -> Told {
     let result = require_encryption(keys).map_err(|error| error.to_string());
     let result = result.and_then(|()| {
-        // What serde_json says may repeat what it read.
+        // The parser's error is dropped, because it may quote a key.
         let asked: Asked = serde_json::from_slice(payload)
             .map_err(|_| "this node cannot decode the request".to_owned())?;
         match asked.change()? {
@@ -158,7 +160,7 @@ fn answer(keys: &Keys, payload: &[u8]) -> Told {
         }
     });
     Told {
-        // Far less than an answer may have, however many keys there are.
+        // Truncated, so that the response fits in an answer even with a full keyring.
         error: result.err().unwrap_or_default().chars().take(300).collect(),
         keys: keys.ids(),
         forgotten: keys.forgotten(),
@@ -174,7 +176,7 @@ fn require_encryption(keys: &Keys) -> Result<(), AskError> {
     }
 }
 
-/// Asks one other member, by its name, about its keyring; nothing if it does not answer.
+/// Queries the keyring of one member by name. `None` if it does not respond.
 pub(super) async fn ask_one(keys: &Keys, member: &Member) -> Option<Told> {
     require_encryption(keys).ok()?;
     let payload = serde_json::to_vec(&Asked::of(None)).expect("it can be written");
@@ -198,8 +200,8 @@ pub(super) async fn ask_one(keys: &Keys, member: &Member) -> Option<Told> {
     }
 }
 
-/// Asks all living members to make a change, or none, and waits until all have answered or
-/// [`KEYRING_ANSWERS`] are over.
+/// Asks all live members to apply a change, or only to list their keys. Waits until all have
+/// responded, or for [`KEYRING_ANSWERS`].
 ///
 /// # Errors
 /// [`AskError`].
@@ -240,7 +242,7 @@ pub async fn ask(keys: &Keys, change: Option<&Change>) -> Result<Answers, AskErr
             }
         }
     };
-    // Whoever is silent until then stays silent.
+    // Members that have not responded by then are reported as silent.
     drop(tokio::time::timeout(KEYRING_ANSWERS + Duration::from_secs(1), all).await);
     Ok(answers)
 }
@@ -256,8 +258,7 @@ fn name() -> EventName {
     EventName::new(&format!("{INTERNAL_PREFIX}keyring")).expect("a short name")
 }
 
-/// A target of the fuzzer: what nodes ask each other, or answer. What is asked means the same when it is
-/// written again.
+/// A fuzz target for keyring requests and responses. A valid request must survive a round trip.
 #[cfg(feature = "fuzzing")]
 pub fn keyring_query(payload: &[u8]) -> bool {
     let answer = serde_json::from_slice::<Told>(payload).is_ok();
@@ -277,7 +278,7 @@ pub fn keyring_query(payload: &[u8]) -> bool {
     }
 }
 
-/// Questions and an answer.
+/// The seed corpus for [`keyring_query`]: requests and one response.
 #[cfg(feature = "fuzzing")]
 pub fn keyring_queries() -> Vec<Vec<u8>> {
     let key = shoal_membership::Key::new(std::array::from_fn(|at| at as u8));

@@ -1,4 +1,4 @@
-//! Keys in files: those that a node keeps, a JSON list as in Serf, and those that it is given.
+//! Key files: the node's saved keyring, a JSON list as in Serf, and the operator's key file.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -11,7 +11,7 @@ use shoal_membership::{Key, KeyId, Keyring};
 
 use crate::limits::{KEY_FILE_BYTES, KEYS_FORGOTTEN};
 
-/// The keys that were kept, the one to seal with first; none if there is no such file.
+/// Loads the saved keyring, primary key first. `None` if the file does not exist.
 ///
 /// # Errors
 /// It cannot be read, or is damaged.
@@ -28,7 +28,7 @@ pub fn load(path: &Path) -> Result<Option<Keyring>, Failure> {
             "move it away and pass a key with --gossip-key-file",
         )
     };
-    // What serde_json says may repeat what it read.
+    // The parser's error is dropped, because it may quote a key.
     let texts: Vec<String> = serde_json::from_str(&content)
         .map_err(|_| damaged("expected a JSON list of strings".to_owned()))?;
     ring(texts.iter().map(String::as_str))
@@ -36,10 +36,10 @@ pub fn load(path: &Path) -> Result<Option<Keyring>, Failure> {
         .map_err(damaged)
 }
 
-/// Keeps keys: the file is readable by its owner only, and replaced as a whole.
+/// Saves the keyring atomically, in a file that only its owner can read.
 ///
 /// # Errors
-/// The disk refuses; what was kept before is still there.
+/// The write fails. The previous file is unchanged.
 pub fn store(path: &Path, ring: &Keyring) -> Result<(), Failure> {
     let texts: Vec<String> = ring.keys().iter().map(key_text::secret).collect();
     let content = serde_json::to_vec(&texts).expect("texts can be written");
@@ -52,7 +52,7 @@ pub fn store(path: &Path, ring: &Keyring) -> Result<(), Failure> {
     })
 }
 
-/// The ids of keys that were forgotten, the latest last; none if there is no such file.
+/// Loads the ids of removed keys, oldest first. Empty if the file does not exist.
 ///
 /// # Errors
 /// It cannot be read, or is damaged.
@@ -73,10 +73,10 @@ pub fn load_forgotten(path: &Path) -> Result<Vec<KeyId>, Failure> {
     })
 }
 
-/// Adds an id to that list, which drops the oldest beyond [`KEYS_FORGOTTEN`].
+/// Adds an id to the list of removed keys, and drops the oldest beyond [`KEYS_FORGOTTEN`].
 ///
 /// # Errors
-/// The disk refuses; the list is as it was.
+/// The list cannot be read or written. It is unchanged.
 pub fn forget(path: &Path, id: KeyId) -> Result<(), Failure> {
     let mut ids = load_forgotten(path)?;
     ids.retain(|known| *known != id);
@@ -90,8 +90,8 @@ pub fn forget(path: &Path, id: KeyId) -> Result<(), Failure> {
     })
 }
 
-/// The keys of a file that somebody wrote for this node: one a line, the one to seal with first.
-/// Empty lines and those that begin with `#` count for nothing.
+/// Reads the operator's key file: one key per line, primary key first. Empty lines and lines that
+/// start with `#` are ignored.
 ///
 /// # Errors
 /// It cannot be read, or holds no keys.
@@ -111,7 +111,7 @@ pub fn read_given(path: &Path) -> Result<Keyring, Failure> {
     })
 }
 
-/// Whether others than the owner can read a file.
+/// Whether a file grants any permission to its group or to other users.
 pub fn is_open(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|found| found.mode() & 0o077 != 0)
 }

@@ -3,7 +3,7 @@
 use shoal_membership::limits::KEYS;
 use shoal_membership::{EncryptionConfig, Key, Keyring, Policy};
 
-/// One place in a [`Managed`] keyring.
+/// One entry of a [`Managed`] keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Slot {
     /// A key from the masters.

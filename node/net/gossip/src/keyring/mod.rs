@@ -1,8 +1,7 @@
-//! The gossip's keys of this node: where they come from, where they are kept, how they change.
+//! Loads, stores and changes this node's gossip keys.
 //!
-//! What lives here gives the machine its keys and keeps what it was told on disk, so that a node
-//! that starts again has the keys that it had. What deliberately does not: sealing, which is the
-//! machine's, and how other nodes change theirs.
+//! This module passes the keys to the state machine, which does the encryption. It also saves every
+//! change, so that a restarted node has the same keys.
 
 mod back;
 pub mod cluster;
@@ -22,26 +21,26 @@ use crate::limits::KEYS_FORGOTTEN_SENT;
 pub use back::follow;
 pub use managed::{Managed, Slot};
 
-/// Where a node keeps its keys, below its data.
+/// The keyring's file in the data directory.
 pub const FILE: &str = "keyring.json";
-/// Where it keeps the ids of keys that it had and forgot.
+/// The file in the data directory that lists the ids of removed keys.
 pub const FORGOTTEN: &str = "keyring-forgotten.json";
 
-/// What the configuration says about keys.
+/// The encryption settings from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given {
-    /// Who must have one.
+    /// Which traffic must be encrypted.
     pub policy: Policy,
-    /// A key.
+    /// A key that is given directly. It takes precedence over `file`.
     pub key: Option<Key>,
-    /// A file with keys.
+    /// The path of a key file.
     pub file: Option<PathBuf>,
 }
 
-/// Keys, and whether they are not kept so far.
+/// The keys that a node starts with, and whether they still need to be saved.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// Them.
+    /// The effective keys and policy.
     pub secrecy: EncryptionConfig,
     /// The node's own keys and policy. They equal `secrecy` unless the masters prescribe keys.
     own: EncryptionConfig,
@@ -50,10 +49,10 @@ pub struct Found {
 }
 
 impl Found {
-    /// Keeps the node's own keys below its data, if they are not kept so far.
+    /// Saves the node's own keys in its data directory, if they have changed.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// The write fails.
     pub fn keep(self, data: &Path) -> Result<Found, Failure> {
         if let (true, Some(ring)) = (self.fresh, self.own.keyring()) {
             file::store(&data.join(FILE), ring)?;
@@ -62,10 +61,12 @@ impl Found {
     }
 }
 
-/// The keys that a node begins with: those it kept, or those it is given. Writes nothing.
+/// Determines the keys that a node starts with, from its saved keyring and its configuration.
+/// Writes nothing.
 ///
 /// # Errors
-/// Keys cannot be read, or there are none and the gossip is to be encrypted.
+/// A key file cannot be read, the configured keys are all unknown to the saved keyring, or
+/// encryption is on and there is no key.
 pub fn find(data: &Path, given: &Given) -> Result<Found, Failure> {
     merge_keys(
         file::load(&data.join(FILE))?,
@@ -104,7 +105,7 @@ pub fn find_managed(data: &Path, given: &Given, managed: Managed) -> Result<Foun
     })
 }
 
-/// As [`find`], for a node that has these keys already, and is told those.
+/// Like [`find`], with the saved and the configured keys already loaded.
 fn merge_keys(
     kept: Option<Keyring>,
     configured: Option<Keyring>,
@@ -137,9 +138,10 @@ fn merge_keys(
     })
 }
 
-/// Takes the keys that the configuration has beside one that shows that they are of this node's cluster: one
-/// that it has, or had until its cluster changed it. They open from here on; which one seals is the
-/// cluster's to say. True if there were any.
+/// Installs the new keys from the configuration, and returns whether there were any.
+///
+/// At least one configured key must be in the keyring or among its removed keys, which shows that
+/// they belong to this cluster. New keys only decrypt; the cluster decides the primary key.
 fn take_new(data: &Path, ring: &mut Keyring, configured: &Keyring) -> Result<bool, Failure> {
     let forgotten = file::load_forgotten(&data.join(FORGOTTEN))?;
     let is_new = |key: &&Key| !ring.has(key) && !forgotten.contains(&key.id());
@@ -158,7 +160,8 @@ fn take_new(data: &Path, ring: &mut Keyring, configured: &Keyring) -> Result<boo
     Ok(taken)
 }
 
-/// With keys of which it knows none a node would go on as a member of the cluster that its data is of.
+/// The error for configured keys that are all unknown. If it started, the node would stay in the
+/// cluster that its data directory belongs to.
 fn foreign(data: &Path, ring: &Keyring, configured: &Keyring) -> Failure {
     let (id, kept) = (configured.primary().id(), data.join(FILE));
     let kept = kept.display();
@@ -195,10 +198,10 @@ fn no_key() -> Failure {
     )
 }
 
-/// Why keys do not change. Nothing changed.
+/// Why a keyring change failed. Nothing changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// The keyring refuses.
+    /// The change is invalid for this keyring.
     #[error(transparent)]
     Refused(#[from] KeyringError),
     /// There is no keyring to change.
@@ -207,19 +210,19 @@ pub enum ChangeError {
     /// The masters prescribe the keys.
     #[error("the masters of a TLS cluster manage its gossip keys")]
     Managed,
-    /// The disk refuses.
+    /// The keyring cannot be saved.
     #[error("{0}")]
     Disk(String),
 }
 
-/// What is done to a keyring.
+/// A change to a keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Open with this key, too.
+    /// Adds a key for decryption.
     Install(Key),
-    /// Seal with the key of that id.
+    /// Makes the key with this id the primary key, which encrypts.
     Use(KeyId),
-    /// Forget the key of that id.
+    /// Removes the key with this id.
     Remove(KeyId),
 }
 
@@ -253,7 +256,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Those that the gossip was started with.
+    /// Wraps the keys with which gossip was started.
     pub fn new(data: &Path, found: Found, gossip: Gossip) -> Keys {
         Keys {
             file: data.join(FILE),
@@ -263,7 +266,7 @@ impl Keys {
         }
     }
 
-    /// As they are.
+    /// The effective keys and policy.
     pub fn secrecy(&self) -> EncryptionConfig {
         let own = self.lock();
         self.managed().secrecy(&own)
@@ -292,7 +295,7 @@ impl Keys {
         }
     }
 
-    /// Changes the keyring, on disk first; says whether that made a difference.
+    /// Saves a change to the keyring and then applies it. Returns whether the keyring changed.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -305,7 +308,8 @@ impl Keys {
         let changed = apply(&mut ring, change)?;
         if changed {
             if let Change::Remove(id) = change {
-                // First: a key that is in neither file would be taken for another cluster's.
+                // Record the removal first: a key in neither file would look like another
+                // cluster's.
                 let path = self.file.with_file_name(FORGOTTEN);
                 file::forget(&path, *id).map_err(|why| ChangeError::Disk(why.error))?;
             }
@@ -318,25 +322,25 @@ impl Keys {
         Ok(changed)
     }
 
-    /// Whether a change could be made.
+    /// Checks a change without applying it.
     ///
     /// # Errors
-    /// Why not.
+    /// There is no keyring, or the change is invalid for it.
     pub fn check(&self, change: &Change) -> Result<(), ChangeError> {
         let ring = self.secrecy().keyring().cloned();
         apply(&mut ring.ok_or(ChangeError::NoKeyring)?, change)?;
         Ok(())
     }
 
-    /// The ids of its keys, the one that seals first.
+    /// The ids of the keys, primary key first.
     pub fn ids(&self) -> Vec<String> {
         let secrecy = self.secrecy();
         let keys = secrecy.keyring().map_or(&[][..], Keyring::keys);
         keys.iter().map(|key| key.id().to_string()).collect()
     }
 
-    /// The ids of keys that it was told to forget, the latest [`KEYS_FORGOTTEN_SENT`], less those that it was
-    /// given again.
+    /// The ids of the most recently removed keys that were not installed again, at most
+    /// [`KEYS_FORGOTTEN_SENT`].
     pub fn forgotten(&self) -> Vec<String> {
         let path = self.file.with_file_name(FORGOTTEN);
         let forgotten = file::load_forgotten(&path).unwrap_or_else(|failure| {
@@ -349,16 +353,17 @@ impl Keys {
         ids.take(KEYS_FORGOTTEN_SENT).collect()
     }
 
-    /// Takes another policy, and those keys of the configuration that are new and of this cluster.
+    /// Applies a reloaded configuration: its policy, and its new keys if they belong to this
+    /// cluster.
     ///
     /// # Errors
-    /// As of [`find`] and [`Found::keep`]; everything stays as it was.
+    /// As for [`find`] and [`Found::keep`]. Nothing changes.
     pub fn reload(&self, given: &Given) -> Result<(), Failure> {
         let data = self.file.parent().expect("it is below the data");
         if self.is_managed() {
             return Ok(());
         }
-        // The file may be on a slow disk, or a pipe: nobody else waits for it.
+        // Read before locking, because the file may be a pipe or on a slow disk.
         let configured = configured_keys(given)?;
         let mut secrecy = self.lock();
         let kept = secrecy.keyring().cloned();
@@ -380,7 +385,7 @@ impl Keys {
     }
 
     fn lock(&self) -> MutexGuard<'_, EncryptionConfig> {
-        // It is whole at any time: it is replaced, never changed in place.
+        // The value is only ever replaced whole, so it is valid even after a panic.
         self.secrecy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -132,13 +132,14 @@ pub async fn serve(gossip: Gossip, scope: Scope, label: Label, mut rng: Prng) {
     }
 }
 
-/// A socket that hears the group on that interface only, beside whoever else does.
+/// Opens a socket that receives the multicast group on one interface only. Other processes can
+/// share the port.
 fn open(scope: &Scope) -> io::Result<UdpSocket> {
     let socket = socket2::Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_nonblocking(true)?;
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
-    // Else what any process asked to hear on any interface would come here, too.
+    // Otherwise it would also receive groups that other sockets joined, on any interface.
     socket.set_multicast_all_v4(false)?;
     socket.bind(&SocketAddr::V4(SocketAddrV4::new(GROUP, PORT)).into())?;
     match scope {
@@ -180,7 +181,7 @@ impl Discovery<'_> {
                 received = self.socket.recv_from(&mut buffer) => match received {
                     Ok((length, from)) => match self.receive(from.ip(), &buffer[..length]) {
                         true => {
-                            // Not at once, as many may answer; and not often, whoever asks.
+                            // Add jitter, because many nodes may respond, and limit the rate.
                             let earliest = told.map_or(Instant::now(), |at| at + limits::MDNS_RESPONSE);
                             let wait = Duration::from_millis(20 + self.rng.below(100));
                             let at = (Instant::now() + wait).max(earliest);
@@ -216,7 +217,7 @@ impl Discovery<'_> {
         self.socket.send_to(message, (GROUP, PORT)).await.map(drop)
     }
 
-    /// This node, as it shows itself.
+    /// The instance that this node announces.
     fn own(&self) -> Instance {
         let me = self.gossip.me();
         Instance {
@@ -233,7 +234,7 @@ impl Discovery<'_> {
         members.iter().any(alive)
     }
 
-    /// Takes what was heard; true if somebody asks.
+    /// Handles a received message. Returns true if it is a query for the service.
     fn receive(&mut self, from: IpAddr, bytes: &[u8]) -> bool {
         let instances = match records::read(bytes) {
             Some(Heard::Question) => return true,
@@ -297,7 +298,7 @@ impl Discovery<'_> {
     }
 }
 
-/// One label that is this node's alone.
+/// The DNS label that identifies a node.
 fn name(id: NodeId) -> String {
     format!("{:032x}", id.0)
 }
