@@ -1,4 +1,4 @@
-//! One batch at the end of a stopped node's log, for what an operator forces.
+//! Appends one batch to a stopped node's log, for forced recovery.
 
 use std::path::Path;
 
@@ -9,12 +9,12 @@ use crate::log::Log;
 use crate::recovery::{DamageError, cut, read};
 use crate::snapshot;
 
-/// Appends a batch to the log in a folder, which is made if need be; durable when this returns. The
-/// caller holds the data directory, so that nobody else writes.
+/// Appends a batch to the log in a directory, which is created if necessary. The batch is durable
+/// when this returns. The caller must hold the data directory's lock.
 ///
 /// # Errors
-/// [`DamageError`] if the log must not be continued, or the kernel refuses; then what was there is
-/// still what a restart finds.
+/// [`DamageError`] if the log is damaged or an IO operation fails. A restart then still finds the
+/// earlier contents.
 pub fn append(directory: &Path, batch: &Batch) -> Result<(), DamageError> {
     let io = |error| DamageError::io("write", directory, error);
     crate::create_private_directory(directory).map_err(io)?;

@@ -1,4 +1,5 @@
-//! The data directory itself: one process at a time, one identity for ever, one life per start.
+//! The data directory: its lock, the node's permanent identity, and a generation that rises with
+//! each start.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -28,23 +29,23 @@ pub(crate) const LOCK: &str = "lock";
 pub(crate) const MASTER: &str = "master";
 pub(crate) const AGENT: &str = "agent";
 
-/// Who a node is.
+/// A node's persistent identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Minted with the directory.
+    /// The node id, generated when the directory is created.
     pub node: NodeId,
-    /// Minted with the directory.
+    /// The Raft id. It is replaced when a master is reset or has lost its log.
     pub raft: RaftId,
-    /// This start's life.
+    /// The generation, which rises with each start.
     pub generation: Generation,
-    /// The cluster that it belongs to, once it does.
+    /// The node's cluster, once it has joined one.
     pub cluster: Option<ClusterId>,
     /// The format level that a build must support to open the directory.
     pub level: FormatLevel,
 }
 
 impl Identity {
-    /// Of a node that has not lived yet.
+    /// The identity of a node that has never started.
     fn new(minted: Minted, cluster: Option<ClusterId>) -> Identity {
         Identity {
             node: minted.node,
@@ -81,30 +82,30 @@ impl Minted {
 /// Why a directory cannot be used.
 #[derive(Debug, Error)]
 pub enum DirectoryError {
-    /// The kernel refuses.
+    /// An IO operation failed.
     #[error("cannot {what} in {}: {error}", folder.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
         /// The directory.
         folder: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         error: io::Error,
     },
-    /// Something is there.
+    /// The directory is not empty.
     #[error("{} is not empty; choose a directory that is empty or does not exist", .0.display())]
     NotEmpty(PathBuf),
-    /// Nothing of a node is there.
+    /// The directory has no identity file.
     #[error("{} is not the data directory of a node: it has no identity", .0.display())]
     NotOfANode(PathBuf),
-    /// A ledger without the node that it is of.
+    /// The directory has a ledger but no identity file.
     #[error(
         "{} has a ledger but no identity, as after an interrupted restore; empty it and restore again, or choose \
          another --data", .0.display()
     )]
     Unfinished(PathBuf),
-    /// Another process has it.
+    /// Another process holds the directory's lock.
     #[error("{} is used by another process; stop that process, or choose another --data", .0.display())]
     Locked(PathBuf),
     /// A newer version wrote it.
@@ -115,7 +116,7 @@ pub enum DirectoryError {
     Newer {
         /// The directory.
         folder: PathBuf,
-        /// Its form.
+        /// The directory's format level.
         format: u32,
     },
     /// The identity is not readable.
@@ -129,7 +130,7 @@ pub enum DirectoryError {
         /// What is wrong.
         why: &'static str,
     },
-    /// It belongs elsewhere.
+    /// The directory belongs to another cluster.
     #[error(
         "{} belongs to cluster {theirs}, not to {wanted}; choose another --data, or join that \
          cluster", folder.display()
@@ -137,9 +138,9 @@ pub enum DirectoryError {
     OtherCluster {
         /// The directory.
         folder: PathBuf,
-        /// Of the directory.
+        /// The directory's cluster.
         theirs: ClusterId,
-        /// Of whoever asked.
+        /// The cluster that the caller expected.
         wanted: ClusterId,
     },
     /// This replica stopped because its state was wrong.
@@ -151,7 +152,7 @@ pub enum DirectoryError {
     Halted {
         /// The directory.
         folder: PathBuf,
-        /// As it was written down.
+        /// The reason recorded in the halt marker.
         why: String,
     },
     /// The directory is a copy of a running node's.
@@ -177,11 +178,11 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Opens a directory, or makes one of a new node, and begins a new life: the generation is
-    /// raised and durable when this returns.
+    /// Opens a data directory, or creates one for a new node. The generation is incremented and
+    /// durable when this returns.
     ///
     /// # Errors
-    /// [`DirectoryError`] says what to do about it.
+    /// A [`DirectoryError`], whose message names the remedy.
     pub fn open(
         folder: &Path,
         mint: impl FnOnce() -> io::Result<Minted>,
@@ -210,8 +211,8 @@ impl DataDirectory {
         Ok(directory)
     }
 
-    /// Who the node of a directory is, in the life that it lives or lived last; `None` if the
-    /// directory has none yet. Opens and changes nothing, so it may be asked while the node runs.
+    /// Reads a directory's identity, with its latest generation. `None` if it has none yet. It
+    /// takes no lock and writes nothing, so it is safe while the node runs.
     ///
     /// # Errors
     /// [`DirectoryError`] if a node could not start there.
@@ -221,16 +222,16 @@ impl DataDirectory {
         read_identity(folder)
     }
 
-    /// The file whose lock the process has that uses the directory.
+    /// The path of a data directory's lock file.
     pub fn lock_of(folder: &Path) -> PathBuf {
         folder.join(LOCK)
     }
 
-    /// Holds the directory of a node that does not run, without beginning a life of it: for looking at
-    /// it and for what an operator forces.
+    /// Locks the directory of a stopped node without incrementing its generation, for inspection
+    /// and forced recovery.
     ///
     /// # Errors
-    /// [`DirectoryError`] says what to do about it; a running node's is [`DirectoryError::Locked`].
+    /// A [`DirectoryError`], such as [`DirectoryError::Locked`] if the node is running.
     pub fn hold(folder: &Path) -> Result<DataDirectory, DirectoryError> {
         let lock = lock_existing(folder)?;
         refuse_halted(folder)?;
@@ -243,12 +244,12 @@ impl DataDirectory {
         })
     }
 
-    /// Makes a directory of a new node that belongs to a cluster and has not lived yet. What must be in
-    /// it before is put there by `fill`, which is given the folder: the identity comes last, so that
-    /// what a crash leaves is no node.
+    /// Creates the directory of a new node that already belongs to a cluster. `fill` writes the
+    /// initial contents. The identity is written last, so a crash leaves nothing that starts as a
+    /// node.
     ///
     /// # Errors
-    /// The folder is there and not empty, or whatever `fill` says.
+    /// The directory is not empty, an IO operation fails, or `fill` fails.
     pub fn bootstrap<E: From<DirectoryError>>(
         folder: &Path,
         minted: Minted,
@@ -268,7 +269,7 @@ impl DataDirectory {
             _lock: lock(folder)?,
         };
         if let Err(error) = fill(&directory) {
-            // It was empty before. What cannot be removed keeps it from being taken for good.
+            // Restore the empty directory. Leftovers have no identity, so no node starts on them.
             let _ = std::fs::remove_dir_all(directory.master());
             let _ = std::fs::remove_file(folder.join(LOCK));
             if is_new {
@@ -280,7 +281,7 @@ impl DataDirectory {
         Ok(())
     }
 
-    /// Who the node is.
+    /// The node's identity.
     pub fn identity(&self) -> Identity {
         self.identity
     }
@@ -290,30 +291,30 @@ impl DataDirectory {
         &self.folder
     }
 
-    /// Where a master keeps its log.
+    /// The directory of the master's log.
     pub fn master(&self) -> PathBuf {
         DataDirectory::log_of(&self.folder)
     }
 
-    /// Where the log of a master is whose data directory that is.
+    /// The directory of the master's log, given the data directory.
     pub fn log_of(folder: &Path) -> PathBuf {
         folder.join(MASTER)
     }
 
-    /// Where an agent keeps its checkpoints and sandboxes.
+    /// The directory of the agent's checkpoints and sandboxes.
     pub fn agent(&self) -> PathBuf {
         DataDirectory::agent_of(&self.folder)
     }
 
-    /// The same of a node with this folder, which need not run.
+    /// Like [`DataDirectory::agent`], without opening the data directory.
     pub fn agent_of(folder: &Path) -> PathBuf {
         folder.join(AGENT)
     }
 
-    /// The node belongs to that cluster from here on; durable when this returns.
+    /// Records durably that the node belongs to this cluster.
     ///
     /// # Errors
-    /// It belongs to another already, or the disk refuses.
+    /// It already belongs to another cluster, or the write fails.
     pub fn belong_to(&mut self, cluster: ClusterId) -> Result<(), DirectoryError> {
         match self.identity.cluster {
             Some(theirs) if theirs == cluster => Ok(()),
@@ -329,11 +330,12 @@ impl DataDirectory {
         }
     }
 
-    /// A master that belongs to a cluster and has no log gets a new voter id: who lost its log may have voted, and would
-    /// vote twice under the old one. Who never had a log loses nothing. Durable when this returns.
+    /// Assigns a new Raft id to a master that belongs to a cluster but has no log. A master that
+    /// lost its log may have voted, and could vote twice under the old id. For one that never had a
+    /// log, a new id is harmless. The id is durable when this returns.
     ///
     /// # Errors
-    /// The disk refuses, or there are no ids.
+    /// An IO operation fails, or `mint` fails.
     pub fn renew_voter(
         &mut self,
         mint: impl FnOnce() -> io::Result<Minted>,
@@ -358,7 +360,7 @@ impl DataDirectory {
     /// The caller must hold the directory, and must not change its identity through that handle afterwards.
     ///
     /// # Errors
-    /// The identity cannot be read, or the disk refuses.
+    /// The identity cannot be read or written.
     pub fn raise_level(folder: &Path, level: FormatLevel) -> Result<(), DirectoryError> {
         let identity =
             read_identity(folder)?.ok_or_else(|| DirectoryError::NotOfANode(folder.to_owned()))?;
@@ -368,10 +370,10 @@ impl DataDirectory {
         write_identity(folder, &Identity { level, ..identity })
     }
 
-    /// This node's state is not to be used again; the next [`DataDirectory::open`] refuses.
+    /// Marks the node's state as unusable, so that the next [`DataDirectory::open`] fails.
     ///
     /// # Errors
-    /// The disk refuses.
+    /// The marker cannot be written.
     pub fn halt(folder: &Path, why: &str) -> io::Result<()> {
         atomic_write(&folder.join(HALTED), why.as_bytes())
     }
@@ -389,12 +391,12 @@ impl DataDirectory {
         }
     }
 
-    /// Makes the directory that of a new master: its ledger is put aside, it gets a new voter id, and
-    /// it may have halted before. The node, its cluster and its agent stay. Returns where the old
-    /// ledger is, if there was one.
+    /// Resets the master, even a halted one: moves its ledger aside and assigns a new Raft id. The
+    /// node id, the cluster and the agent's data are kept. Returns the old ledger's path, if there
+    /// was one.
     ///
     /// # Errors
-    /// [`DirectoryError`] says what to do about it; running it again finishes what was begun.
+    /// A [`DirectoryError`]. A second call finishes an interrupted reset.
     pub fn reset_master(
         folder: &Path,
         mint: impl FnOnce() -> io::Result<Minted>,
@@ -409,7 +411,7 @@ impl DataDirectory {
             .expect("there are fewer of them than numbers");
         let master = folder.join(MASTER);
         let moved = master.exists().then_some(aside);
-        // From here to the end nobody may start it: a voter without its log would vote twice.
+        // Block starts until the reset is complete: a voter without its log could vote twice.
         DataDirectory::halt(
             folder,
             "a reset is incomplete: run `shoal quorum reset` again to finish it",
@@ -461,7 +463,7 @@ pub(crate) fn io_error(
     }
 }
 
-/// Locks a directory of a node that is there.
+/// Locks a directory that already has an identity.
 pub(crate) fn lock_existing(folder: &Path) -> Result<File, DirectoryError> {
     if !folder.join(IDENTITY).exists() {
         return Err(DirectoryError::NotOfANode(folder.to_owned()));
@@ -510,7 +512,7 @@ pub(crate) fn read_identity(folder: &Path) -> Result<Option<Identity>, Directory
     }
 }
 
-/// What stands in the file of an identity.
+/// Formats the contents of the identity file.
 pub(crate) fn text(identity: &Identity) -> String {
     let Identity {
         node,
@@ -525,7 +527,7 @@ pub(crate) fn text(identity: &Identity) -> String {
     ))
 }
 
-/// The lines of an identity with their check.
+/// Appends the checksum line to the body of an identity file.
 pub(crate) fn with_checksum(body: &str) -> String {
     format!("{body}check {:08x}\n", crc32fast::hash(body.as_bytes()))
 }
@@ -723,7 +725,7 @@ mod tests {
         let error = DataDirectory::reset_master(folder.path(), again).unwrap_err();
         assert!(matches!(error, DirectoryError::Locked(_)), "{error}");
         drop(first);
-        // One that breaks off leaves a node that does not start.
+        // After an interrupted reset, the node does not start.
         let fails = || Err(io::Error::other("no entropy"));
         DataDirectory::reset_master(folder.path(), fails).unwrap_err();
         let error = DataDirectory::open(folder.path(), never).unwrap_err();

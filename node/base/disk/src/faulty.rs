@@ -1,8 +1,8 @@
-//! A disk that fails in every way that a seed can think of, for tests of whoever writes through [`Io`].
+//! A disk with seeded fault injection, for tests of code that writes through [`Io`].
 //!
-//! A power cut ends everything at any write or sync; of what was not synced by then, each write is
-//! kept, lost or torn by itself. Space runs out in the middle of a write and comes back. A sync that
-//! fails leaves open what is on disk, as a kernel does that has dropped the pages.
+//! Power can fail at any write or sync. Each unsynced write is then kept, lost or torn
+//! independently. Space can run out in the middle of a write, and return later. After a failed sync
+//! the contents are undefined, as when the kernel has dropped the dirty pages.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -16,31 +16,31 @@ use shoal_api::Prng;
 
 use crate::file::{Io, System};
 
-/// What is wrong with a disk.
+/// The faults to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultPlan {
-    /// Writes and syncs until the power fails; it fails at the last of them.
+    /// The number of operations until the power fails. The last of them fails.
     pub left: u64,
-    /// Of each thousand writes, how many find no room. At most 1 000.
+    /// The rate of writes that fail for lack of space, per mille. At most 1 000.
     pub full: u16,
-    /// Of each thousand syncs, how many fail. At most 1 000.
+    /// The rate of failing syncs, per mille. At most 1 000.
     pub broken: u16,
 }
 
 impl FaultPlan {
-    /// Nothing.
+    /// No faults.
     pub const GOOD: FaultPlan = FaultPlan {
         left: u64::MAX,
         full: 0,
         broken: 0,
     };
-    /// There is no room now and then.
+    /// 15% of the writes fail for lack of space.
     pub const FULL_AT_TIMES: FaultPlan = FaultPlan {
         full: 150,
         ..FaultPlan::GOOD
     };
 
-    /// The power fails after so many writes and syncs, at least one.
+    /// The power fails at operation number `left`, which must be at least 1.
     pub const fn fails_after(left: u64) -> FaultPlan {
         FaultPlan {
             left,
@@ -65,10 +65,10 @@ struct State {
     unsynced: Vec<Unsynced>,
 }
 
-/// A disk on a bad supply.
+/// An [`Io`] that injects the faults of a [`FaultPlan`].
 ///
 /// # Panics
-/// Everything here does where the real disk below it fails.
+/// Its methods panic if the underlying real disk fails.
 #[derive(Debug)]
 pub struct Faulty(Mutex<State>);
 
@@ -81,7 +81,7 @@ fn number(file: &File) -> u64 {
 }
 
 impl State {
-    /// Writes some of it, and remembers how to take that back.
+    /// Writes the bytes, and records the previous contents so that the write can be undone.
     fn put(&mut self, file: &File, bytes: &[u8], offset: u64) {
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
         let reader = File::open(path).expect("an open file can be opened again");
@@ -104,7 +104,7 @@ impl State {
         });
     }
 
-    /// One more operation; an error if the power fails at it.
+    /// Counts an operation. Returns an error if the power has failed.
     fn spend(&mut self) -> io::Result<()> {
         if self.plan.left == 0 {
             return Err(off());
@@ -123,7 +123,7 @@ impl State {
 }
 
 impl Faulty {
-    /// A disk with that much wrong.
+    /// Creates a disk that injects the faults of `plan`.
     pub fn new(rng: Prng, plan: FaultPlan) -> Faulty {
         Faulty(Mutex::new(State {
             rng,
@@ -136,7 +136,7 @@ impl Faulty {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The power has failed: what the files of a folder hold is decided.
+    /// Simulates the power cut: keeps, drops or tears each unsynced write in a directory.
     pub fn cut(&self, directory: &Path) {
         let mut state = self.state();
         let State { rng, unsynced, .. } = &mut *state;

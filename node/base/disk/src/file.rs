@@ -9,35 +9,35 @@ use std::path::Path;
 
 use rustix::fs::Advice;
 
-/// What the log asks of the kernel; faults attach here.
+/// The system calls that the log uses. Tests implement it to inject faults.
 pub trait Io: Send + Sync + std::fmt::Debug {
-    /// Reserves the first bytes of a file; they read as zeros until written.
+    /// Preallocates the first `bytes` of a file. They read as zeros until written.
     ///
     /// # Errors
-    /// As of `fallocate`.
+    /// As for `fallocate`.
     fn allocate(&self, file: &File, bytes: u64) -> io::Result<()>;
 
-    /// Writes all of it at that offset.
+    /// Writes all bytes at an offset.
     ///
     /// # Errors
-    /// As of `pwrite`.
+    /// As for `pwrite`.
     fn write(&self, file: &File, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Makes what was written durable.
+    /// Makes the written data durable.
     ///
     /// # Errors
-    /// As of `fdatasync`. After an error nothing may be assumed of the file.
+    /// As for `fdatasync`. After an error, the file's contents are undefined.
     fn sync(&self, file: &File) -> io::Result<()>;
 }
 
-/// The kernel.
+/// The real system calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct System;
 
 impl Io for System {
     fn allocate(&self, file: &File, bytes: u64) -> io::Result<()> {
         match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
-            // A file system without it writes its zeros when they are needed.
+            // Without `fallocate`, use a sparse file.
             Err(rustix::io::Errno::OPNOTSUPP) => file.set_len(bytes),
             Err(error) => Err(error.into()),
             Ok(()) => Ok(()),
@@ -53,11 +53,11 @@ impl Io for System {
     }
 }
 
-/// Tells the kernel that these bytes, which are durable, are not read before the next start. It takes their pages for
-/// what is written next, and not those of tasks.
+/// Drops durable bytes from the page cache. They are not read before the next start, and would
+/// otherwise displace the pages of tasks.
 pub(crate) fn uncache(file: &File, bytes: Range<u64>) {
     if let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
-        // It is advice: without it the pages go when memory is short.
+        // This is only advice. If it fails, the kernel evicts the pages under memory pressure.
         let _kept = rustix::fs::fadvise(file, bytes.start, Some(length), Advice::DontNeed);
     }
 }

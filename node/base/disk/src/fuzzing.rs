@@ -1,7 +1,7 @@
-//! Targets of the fuzzer: the bytes of segments, snapshots, backups and identities, as they are and
-//! with their checksums put right, which chance would never do.
+//! Fuzz targets for segments, snapshots, backups and identities. Each input is tried as it is and
+//! with corrected checksums, which random mutation would never produce.
 //!
-//! Each says whether the bytes were accepted, and panics if a promise is broken.
+//! Each target returns whether the input was accepted, and panics if an invariant is violated.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ use crate::snapshot::{self, Head};
 use shoal_backup::frames::{self, END};
 use shoal_backup::{Backup, BackupBytes, BackupHeader};
 
-/// A segment, the last one or another.
+/// Fuzzes a log segment, both as the last segment and as an earlier one.
 pub fn segment(input: &[u8]) -> bool {
     let raw = one_segment(&Bytes::copy_from_slice(input));
     let mut sealed = input.to_vec();
@@ -25,7 +25,7 @@ pub fn segment(input: &[u8]) -> bool {
     one_segment(&sealed.into()) || raw
 }
 
-/// Gives every record from the start on the checksum that fits it.
+/// Corrects the checksum of every record.
 fn fix_record_checksums(bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(record) = bytes.get_mut(at..)
@@ -81,7 +81,7 @@ fn one_segment(bytes: &Bytes) -> bool {
     found[1].is_ok()
 }
 
-/// The bytes of segments.
+/// The seed corpus for [`segment`].
 pub fn segments() -> Vec<Vec<u8>> {
     let record = |sequence: u64, snapshot, lengths: &[usize]| Record {
         sequence,
@@ -112,7 +112,7 @@ pub fn segments() -> Vec<Vec<u8>> {
     vec![[&whole[..], &[0; 64]].concat(), torn, whole, replaced]
 }
 
-/// A snapshot's file.
+/// Fuzzes a snapshot file.
 pub fn snapshot(input: &[u8]) -> bool {
     let raw = one_snapshot(&Bytes::copy_from_slice(input));
     let mut sealed = input.to_vec();
@@ -137,7 +137,7 @@ fn one_snapshot(bytes: &Bytes) -> bool {
     true
 }
 
-/// A backup's file.
+/// Fuzzes a backup file.
 pub fn backup(input: &[u8]) -> bool {
     let raw = one_backup(input);
     let mut sealed = input.to_vec();
@@ -164,7 +164,7 @@ fn one_backup(bytes: &[u8]) -> bool {
     false
 }
 
-/// Gives every frame from there on the checksum that fits it.
+/// Corrects the checksum of every frame, starting at offset `from`.
 fn fix_frame_checksums(bytes: &mut [u8], from: usize) {
     let mut at = from;
     while let Some(frame) = bytes.get_mut(at..)
@@ -183,7 +183,7 @@ fn fix_frame_checksums(bytes: &mut [u8], from: usize) {
     }
 }
 
-/// The bytes of snapshots.
+/// The seed corpus of snapshot files.
 pub fn snapshots() -> Vec<Vec<u8>> {
     let head = Head {
         index: Index(77),
@@ -204,7 +204,7 @@ pub fn snapshots() -> Vec<Vec<u8>> {
     vec![out]
 }
 
-/// The bytes of backups.
+/// The seed corpus for [`backup`].
 pub fn backups() -> Vec<Vec<u8>> {
     let header = BackupHeader {
         cluster: ClusterId(7),
@@ -224,7 +224,7 @@ pub fn backups() -> Vec<Vec<u8>> {
     vec![out]
 }
 
-/// The text of an identity.
+/// Fuzzes an identity file.
 pub fn identity(text: &str) -> bool {
     let raw = one_identity(text);
     let body = text.rsplit_once("check ").map_or(text, |(body, _)| body);
@@ -240,7 +240,7 @@ fn one_identity(text: &str) -> bool {
     true
 }
 
-/// The text of an identity.
+/// The seed corpus for [`identity`].
 pub fn identities() -> Vec<String> {
     let cluster = |cluster| directory::Identity {
         node: shoal_api::NodeId(1 << 100),

@@ -1,7 +1,7 @@
-//! Looking at files without changing anything, also while their node writes them, also damaged ones.
+//! Read-only inspection of a node's files. It also works on damaged files, and while the node runs.
 //!
-//! What lives here says what a file holds and where it stops making sense. What deliberately does not:
-//! whether the whole is a log that can be continued ([`crate::recover`]), and what entries mean.
+//! It reports what each file contains and where it becomes invalid. It does not interpret entries,
+//! and [`crate::recover`] decides whether the log as a whole is usable.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -19,12 +19,12 @@ use crate::recovery::{durable_after_gap, mark, used_length};
 use crate::snapshot::{self, Head};
 use shoal_backup::frames::{FrameError, Frames};
 
-/// What a path is.
+/// The kind of a file or directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A node's data directory.
     DataDirectory,
-    /// The folder of a master's log and snapshots.
+    /// The directory of a master's log and snapshots.
     Log,
     /// A segment of a log.
     Segment,
@@ -36,7 +36,7 @@ pub enum Kind {
     Foreign,
 }
 
-/// Says what a path is, by what is in it.
+/// Detects the kind of a path from its contents and name.
 ///
 /// # Errors
 /// It cannot be read.
@@ -67,7 +67,7 @@ pub fn kind_of(path: &Path) -> io::Result<Kind> {
     )
 }
 
-/// The segments in a folder, oldest first.
+/// The segments in a directory, oldest first.
 ///
 /// # Errors
 /// It cannot be listed.
@@ -79,7 +79,7 @@ pub fn segments(folder: &Path) -> io::Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// The snapshots in a folder, oldest first.
+/// The snapshots in a directory, oldest first.
 ///
 /// # Errors
 /// It cannot be listed.
@@ -93,13 +93,13 @@ pub fn snapshots(folder: &Path) -> io::Result<Vec<PathBuf>> {
 /// One record of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordSeen {
-    /// Where it begins.
+    /// Its byte offset in the segment.
     pub offset: u64,
-    /// Its number; each is one above the last.
+    /// Its sequence number, one above the previous record's.
     pub sequence: u64,
-    /// The last number that was durable when it was written.
+    /// The last sequence number that was durable when it was written.
     pub synced: u64,
-    /// Raft's state with it, if it changed.
+    /// Raft's hard state, if it changed.
     pub hard_state: Option<HardState>,
     /// The log was replaced by the snapshot of that index.
     pub snapshot: Option<Index>,
@@ -110,27 +110,28 @@ pub struct RecordSeen {
 /// How a file ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// As it must; here is its end.
+    /// The file is intact, and its data ends at this offset.
     Whole(u64),
-    /// What follows was not durable: a crash cut it, or its node writes it at this moment.
+    /// The data after this offset was not durable: a crash tore it, or the node is writing it.
     Torn(u64),
-    /// From here on it is not what was written.
+    /// The file is corrupt.
     Damaged {
-        /// Where.
+        /// The byte offset at which the damage starts.
         offset: u64,
-        /// What was found.
+        /// A description of the damage.
         why: &'static str,
     },
 }
 
-/// Reads a segment, record by record, until it makes no sense any more.
+/// Reads a segment's records, up to its end or the first invalid one.
 ///
 /// # Errors
 /// The file cannot be read.
 pub fn read_segment(path: &Path, mut seen: impl FnMut(RecordSeen)) -> io::Result<Ending> {
     let folder = path.parent().filter(|folder| *folder != Path::new(""));
     let folder = folder.unwrap_or(Path::new("."));
-    // The node may write meanwhile: what the mark says before the segment is read is in it, or in a later one.
+    // Read the mark first, because the node may be writing. The record that it names is then in
+    // this segment or a later one.
     let durable = mark(folder);
     let mut bytes = Vec::new();
     File::open(path)?.read_to_end(&mut bytes)?;
@@ -151,7 +152,7 @@ pub fn read_segment(path: &Path, mut seen: impl FnMut(RecordSeen)) -> io::Result
     Ok(ending)
 }
 
-/// Goes through the bytes of a segment.
+/// Decodes the records of a segment, and reports how it ends.
 pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
     let (mut at, mut sequence) = (0, None);
     while let Some((record, length)) = Record::decode(&bytes.slice(at..)) {
@@ -188,7 +189,7 @@ pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
     }
 }
 
-/// What stands at the head of a snapshot.
+/// The header of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotHead {
     /// The last entry it covers.
@@ -199,7 +200,8 @@ pub struct SnapshotHead {
     pub membership: Membership,
 }
 
-/// Reads a snapshot: the head, if it makes sense, and chunk by chunk with its offset.
+/// Reads a snapshot, and passes each chunk to `chunk` with its offset. Returns the header if it is
+/// valid.
 ///
 /// # Errors
 /// The file cannot be read.
@@ -210,7 +212,7 @@ pub fn read_snapshot(
     walk_snapshot(BufReader::new(File::open(path)?), chunk)
 }
 
-/// Goes through the bytes of a snapshot.
+/// Like [`read_snapshot`], for any reader.
 pub(crate) fn walk_snapshot(
     mut reader: impl Read,
     mut chunk: impl FnMut(u64, Bytes),
@@ -254,10 +256,10 @@ pub(crate) fn walk_snapshot(
     }
 }
 
-/// Who a data directory's node is, without holding it.
+/// Reads a data directory's identity without locking it.
 ///
 /// # Errors
-/// [`DirectoryError`]; a halted node is none.
+/// A [`DirectoryError`]. A halt marker is not an error here.
 pub fn identity(folder: &Path) -> Result<Identity, DirectoryError> {
     directory::read_identity(folder)?.ok_or_else(|| DirectoryError::NotOfANode(folder.to_owned()))
 }
@@ -270,11 +272,11 @@ pub fn halted(folder: &Path) -> Option<String> {
     Some(why.trim().to_owned())
 }
 
-/// Whether a process holds a data directory, by the kernel's list of locks: taking the lock, even for a
-/// moment, could keep a node from starting.
+/// Whether a process has locked a data directory. It reads `/proc/locks`, because taking the lock
+/// even briefly could keep a node from starting.
 ///
 /// # Errors
-/// The kernel does not say.
+/// The lock file or `/proc/locks` cannot be read.
 pub fn is_held(folder: &Path) -> io::Result<bool> {
     let inode = match folder.join(directory::LOCK).metadata() {
         Ok(lock) => lock.ino(),
@@ -361,7 +363,7 @@ mod tests {
             matches!(ending, Ending::Damaged { offset: 0, .. }),
             "{ending:?}"
         );
-        // The third calls the second durable.
+        // The third record lists the second as durable.
         std::fs::write(&path, &good).unwrap();
         let mut offsets = Vec::new();
         read_segment(&path, |record| offsets.push(record.offset)).unwrap();

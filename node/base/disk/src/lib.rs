@@ -1,8 +1,8 @@
-//! A node's data directory: who it is, and, for a master, the Raft log and its snapshots.
+//! A node's data directory: its identity and, on a master, the Raft log and its snapshots.
 //!
-//! What lives here is durability: what was acknowledged is found again, what is damaged is refused and
-//! named. What deliberately does not: what entries mean (`shoal-quorum`, the ledger), and an agent's
-//! checkpoints and sandboxes (the executor keeps its own files).
+//! This crate provides durability: acknowledged data survives a restart, and damage is detected and
+//! reported. `shoal-quorum` and the ledger interpret the entries. The agent runtime manages its own
+//! checkpoints and sandboxes.
 
 mod append;
 mod copy;

@@ -1,9 +1,11 @@
-//! The log: segments of records, written at the end and removed from the front.
+//! The log: segments of records, appended at the end and deleted from the front.
 //!
-//! Every segment begins with a record of the hard state, so that older ones can go. Each record says up
-//! to where the log was durable before it. Beside the log lies a mark, which says so of the last record:
-//! it is written when the log rests, and now and then while it does not, so that the loss of a whole segment
-//! or of a long end is seen, too. It has no sync of its own, and each write costs the disk a page.
+//! Every segment starts with a record of the hard state, so that older segments can be deleted.
+//! Each record stores how far the log was durable before it. A separate file, the mark, covers the
+//! last records, so that the loss of a whole segment or a long tail is also detected.
+//!
+//! The mark is written when the log is idle, and periodically while it is busy. It is never synced,
+//! and each write costs one disk page.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -35,7 +37,7 @@ pub(crate) fn mark_bytes(sequence: u64) -> Vec<u8> {
     [&number[..], &crc32fast::hash(&number).to_le_bytes()].concat()
 }
 
-/// A segment that is only read any more.
+/// A full segment, which is read-only.
 #[derive(Clone, Debug)]
 pub(crate) struct Sealed {
     pub(crate) number: u64,
@@ -43,11 +45,11 @@ pub(crate) struct Sealed {
     pub(crate) last: Index,
 }
 
-/// Where the log stands when it is opened for writing.
+/// The state of the log when it is opened for writing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Position {
     pub(crate) sealed: VecDeque<Sealed>,
-    /// The number of the segment that is written, and where its end is.
+    /// The number of the active segment, and the offset of its end.
     pub(crate) current: Option<(u64, u64)>,
     pub(crate) last: Index,
     pub(crate) sequence: u64,
@@ -67,13 +69,13 @@ pub(crate) struct Log {
     mark: File,
     number: u64,
     offset: u64,
-    /// Up to where the kernel need not keep the segment in memory.
+    /// The offset up to which the segment has been dropped from the page cache.
     uncached: u64,
     size: u64,
     position: Position,
     written: u64,
     synced: u64,
-    /// What the mark says; 0 if the next sync is to write it.
+    /// The sequence in the mark. 0 forces the next sync to write it.
     marked: u64,
     scratch: Vec<u8>,
 }
@@ -109,8 +111,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Writes batches as records; they are durable after the next [`Log::sync`]. Written again after
-    /// an error they land in the same place.
+    /// Writes batches as records. They are durable after the next [`Log::sync`]. A retry after an
+    /// error writes to the same offset.
     pub(crate) fn write(&mut self, io: &dyn Io, batches: &[&Batch]) -> io::Result<()> {
         let mut bytes = std::mem::take(&mut self.scratch);
         bytes.clear();
@@ -154,11 +156,12 @@ impl Log {
         Ok(())
     }
 
-    /// Begins a segment with a record of the hard state, under its final name only when that is there.
+    /// Starts a new segment. It gets its final name only after its first record, the hard state, is
+    /// durable.
     fn next_segment(&mut self, io: &dyn Io, least: u64) -> io::Result<()> {
         if let Some(file) = &self.file {
-            // What is in the old segment must not be newer on disk than what the new one relies on.
-            // A failed sync must not be tried again, not even for want of room.
+            // The old segment must be durable before the new one builds on it. The error's kind is
+            // hidden, because a failed sync must not be retried, even on a full disk.
             io.sync(file).map_err(io::Error::other)?;
         }
         let number = self.number + 1;
@@ -209,8 +212,8 @@ impl Log {
         Ok(())
     }
 
-    /// Marks what is durable, unless the mark says so already. A hint: without it damage to the last
-    /// record looks like a torn tail, so a disk that does not take it is no reason to stop.
+    /// Writes the mark if it is out of date. Errors are ignored, because the mark is only a hint:
+    /// without it, damage to the last record looks like a torn tail.
     pub(crate) fn mark(&mut self, io: &dyn Io) {
         let is_new = self.marked < self.synced;
         if is_new && io.write(&self.mark, &mark_bytes(self.synced), 0).is_ok() {

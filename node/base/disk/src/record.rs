@@ -1,11 +1,11 @@
-//! Records: what one batch looks like in a log segment.
+//! The encoding of one batch in a log segment.
 //!
 //! ```text
 //! magic u32 | length u32 | crc32 u32 of all that follows | sequence u64 | synced u64 | body
 //! ```
 //!
-//! `synced` is the last sequence that was durable when the record was written. It tells damage from a
-//! torn tail: a record that a later one calls durable was acknowledged, and is missed.
+//! `synced` is the last sequence that was durable when the record was written. It distinguishes
+//! damage from a torn tail: a missing record that a later one lists as durable was acknowledged.
 
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ const MAGIC: u32 = 0x4c6f_6753;
 /// Bytes before the body.
 pub(crate) const HEAD: usize = 28;
 
-/// Bytes of an entry at least: its index, term, kind and length.
+/// The minimum size of an encoded entry: its index, term, kind and length.
 const ENTRY_LEAST: usize = 4;
 
 /// The body of a record: one batch, or the head of a segment.
@@ -85,7 +85,7 @@ impl Record {
         out[start + 8..start + 12].copy_from_slice(&check.to_le_bytes());
     }
 
-    /// Whether bytes begin as a record does.
+    /// Whether the bytes start with a record's magic number.
     pub(crate) fn begins(bytes: &[u8]) -> bool {
         bytes.starts_with(&MAGIC.to_le_bytes())
     }
@@ -109,15 +109,15 @@ impl Record {
         Record::intact_length(bytes).is_some() && Record::decode(bytes).is_none()
     }
 
-    /// Reads the record at the start of the bytes, and says how long it is; `None` if none is there,
-    /// whole and unharmed.
+    /// Decodes the record at the start of the bytes, and returns it with its length. `None` if it
+    /// is incomplete or damaged.
     pub(crate) fn decode(bytes: &Bytes) -> Option<(Record, usize)> {
         let end = Record::intact_length(bytes)?;
         let mut numbers = &bytes[12..HEAD];
         let (sequence, synced) = (numbers.get_u64_le(), numbers.get_u64_le());
         let body = bytes.slice(HEAD..end);
         let (meta, mut rest) = postcard::take_from_bytes::<Meta>(&body).ok()?;
-        // Memory follows what is there, not what is said to be there.
+        // Bound the allocation by the body's size, not by the untrusted count.
         let most = body.len() / ENTRY_LEAST;
         let mut entries = Vec::with_capacity(most.min(meta.entries as usize));
         for _ in 0..meta.entries {

@@ -1,4 +1,4 @@
-//! What a restart finds: the log read to its end, a torn tail cut, damage refused.
+//! Recovers the log after a restart: replays it, truncates a torn tail and rejects damage.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -15,27 +15,27 @@ use crate::log::{PREFIX, Position, Sealed, mark_bytes, mark_path, segment_path};
 use crate::record::{HEAD, Record};
 use crate::snapshot;
 
-/// Why a log cannot be continued. The node must not serve from it.
+/// Why a log is unusable. The node must not serve from it.
 #[derive(Debug, Error)]
 pub enum DamageError {
-    /// The kernel refuses.
+    /// An IO operation failed.
     #[error("cannot {what} {}: {error}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         error: io::Error,
     },
-    /// Bytes that were durable are not what was written.
+    /// Durable data is corrupt or missing.
     #[error(
         "{} is damaged at byte {offset}: acknowledged data is missing", path.display()
     )]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset at which the damage starts.
         offset: u64,
     },
     /// A record is intact, and this build cannot decode it.
@@ -61,22 +61,22 @@ impl DamageError {
     }
 }
 
-/// What a folder holds, and where writing goes on.
+/// The contents of a log directory, and the position at which writing resumes.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(crate) recovered: Option<Recovered>,
     pub(crate) position: Position,
 }
 
-/// Reads the log in a folder; `None` if nothing was ever written there. Changes nothing.
+/// Reads the log in a directory without changing it. `None` if nothing was ever written there.
 ///
 /// # Errors
-/// [`DamageError`] names file and place.
+/// [`DamageError`], which names the file and the offset.
 pub fn recover(directory: &Path) -> Result<Option<Recovered>, DamageError> {
     Ok(read(directory)?.recovered)
 }
 
-/// What the records so far add up to.
+/// The state that results from the records replayed so far.
 #[derive(Default)]
 pub(crate) struct Replay {
     hard_state: HardState,
@@ -107,7 +107,7 @@ impl Replay {
     }
 }
 
-/// Reads everything and cuts a torn tail in memory; [`cut`] does so on disk.
+/// Reads the whole log and ignores a torn tail. [`cut`] removes that tail from the disk.
 pub(crate) fn read(directory: &Path) -> Result<Found, DamageError> {
     if !directory.exists() {
         return Ok(Found::default());
@@ -162,7 +162,7 @@ pub(crate) fn read(directory: &Path) -> Result<Found, DamageError> {
     })
 }
 
-/// Reads one segment and says where its last whole record ends.
+/// Replays one segment, and returns the offset at which its last complete record ends.
 fn segment(
     path: &Path,
     is_last: bool,
@@ -185,7 +185,8 @@ fn segment(
     scanned.map_err(|offset| DamageError::Damaged { path, offset })
 }
 
-/// Reads the bytes of one segment and says where its last whole record ends, or where it is damaged.
+/// Replays a segment's bytes. Returns the end of the last complete record, or the offset of the
+/// damage as the error.
 pub(crate) fn scan(
     bytes: &Bytes,
     is_last: bool,
@@ -212,7 +213,8 @@ pub(crate) fn scan(
     let rest = bytes.slice(at..);
     let empty = used_length(&rest) == 0;
     let damaged = match is_last {
-        // What was written and not synced may be there in part, in any order; what was is missed.
+        // Unsynced writes may survive partly and in any order. Only a missing synced record is
+        // damage.
         true => durable >= missing || (!empty && durable_after_gap(&rest) >= missing),
         false => !empty,
     };
@@ -230,7 +232,7 @@ pub(crate) fn used_length(bytes: &[u8]) -> usize {
     used.map(<[u8]>::len).sum()
 }
 
-/// The highest sequence that any whole record after a gap says to be durable.
+/// The highest sequence that any intact record after a gap lists as durable.
 pub(crate) fn durable_after_gap(rest: &Bytes) -> u64 {
     let (mut durable, mut at, used) = (0, 1, used_length(rest));
     while at < used && at + HEAD <= rest.len() {
@@ -245,12 +247,12 @@ pub(crate) fn durable_after_gap(rest: &Bytes) -> u64 {
     durable
 }
 
-/// The last sequence that the mark beside the log calls durable, 0 without one.
+/// The last durable sequence according to the mark, or 0 without a valid mark.
 pub(crate) fn mark(directory: &Path) -> u64 {
     let bytes = std::fs::read(mark_path(directory)).unwrap_or_default();
     let sequence = bytes.first_chunk().map_or(0, |it| u64::from_le_bytes(*it));
-    // Releases up to 0.2 write no checksum. Without a mark the last record cannot be missed; with a wrong one a log
-    // would be refused in vain.
+    // Releases up to 0.2 write no checksum. Ignoring a mark only hides the loss of the last record,
+    // but trusting a corrupt one would reject a good log.
     match bytes.len() == 8 || bytes == mark_bytes(sequence) {
         true => sequence,
         false => 0,
@@ -276,7 +278,7 @@ pub(crate) fn segments(directory: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// Removes what a crash left behind: unfinished files, and the torn tail, which is zeros again.
+/// Cleans up after a crash: deletes temporary files and overwrites the torn tail with zeros.
 pub(crate) fn cut(directory: &Path, position: &Position) -> io::Result<()> {
     snapshot::sweep(directory)?;
     let Some((number, end)) = position.current else {

@@ -1,4 +1,4 @@
-//! A log segment as bytes, written and read as [`crate::LogWriter`] does it, for whoever simulates a disk.
+//! Encodes and decodes a log segment in the format of [`crate::LogWriter`], for simulated disks.
 //!
 //! Records have sequences without gaps; a segment's first record repeats the one before it.
 
@@ -8,7 +8,7 @@ use shoal_quorum::Batch;
 use crate::record::Record;
 use crate::recovery::{Replay, scan};
 
-/// The beginning of a segment whose first batch has the sequence after this one.
+/// The first record of a segment whose first batch has the sequence `sequence + 1`.
 pub fn begin(sequence: u64) -> Vec<u8> {
     encode(sequence, sequence, &Batch::default())
 }
@@ -27,11 +27,11 @@ pub fn encode(sequence: u64, synced: u64, batch: &Batch) -> Vec<u8> {
     bytes
 }
 
-/// The sequence of the last whole batch of a log's last segment; what follows was torn and is cut.
-/// `durable` is what the mark beside the log says, 0 without one.
+/// The sequence of the last complete batch in a log's last segment. Any later bytes are a torn
+/// tail. `durable` is the sequence in the log's mark, or 0 without one.
 ///
 /// # Errors
-/// Where something is missing that was durable: the node must not start.
+/// The offset at which durable data is missing. The node must not start.
 pub fn last_whole(bytes: Vec<u8>, durable: u64) -> Result<u64, u64> {
     let mut sequence = None;
     let mut replay = Replay::default();

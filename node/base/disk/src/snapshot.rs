@@ -1,4 +1,4 @@
-//! Snapshots, each in a file of its own: written aside, synced, then named.
+//! Snapshot files. Each is written under a temporary name, synced and then renamed.
 //!
 //! ```text
 //! magic 8 bytes | length u32 | crc32 u32 | head | { length u32 | crc32 u32 | chunk }* | end u32 | count u32
@@ -34,8 +34,8 @@ fn path(directory: &Path, index: Index) -> PathBuf {
     directory.join(format!("{PREFIX}{:016x}", index.0))
 }
 
-/// Writes a snapshot durably, then removes the older ones. One that a newer one overtook is not
-/// written. Only one may be written at a time: they share the removal of the older ones.
+/// Writes a snapshot durably, then deletes the older ones. Does nothing if a newer one exists.
+/// Calls must not overlap, because each deletes older files.
 pub(crate) fn save(io: &dyn Io, directory: &Path, snapshot: &Snapshot) -> io::Result<()> {
     if list(directory)?
         .last()
@@ -51,7 +51,7 @@ pub(crate) fn save(io: &dyn Io, directory: &Path, snapshot: &Snapshot) -> io::Re
     file.finish()
 }
 
-/// A snapshot that is being written, chunk by chunk. It has its name once it is finished.
+/// A snapshot that is being written chunk by chunk. It gets its final name when it is finished.
 #[derive(Debug)]
 pub struct SnapshotFile<'a> {
     io: &'a dyn Io,
@@ -64,10 +64,10 @@ pub struct SnapshotFile<'a> {
 }
 
 impl<'a> SnapshotFile<'a> {
-    /// Begins one, of the state at that index.
+    /// Starts a snapshot of the state at `index`.
     ///
     /// # Errors
-    /// The kernel refuses.
+    /// An IO operation fails.
     pub fn create(
         io: &'a dyn Io,
         directory: &'a Path,
@@ -98,7 +98,7 @@ impl<'a> SnapshotFile<'a> {
     /// Writes the next chunk.
     ///
     /// # Errors
-    /// The kernel refuses; the file is left unfinished, as after a crash.
+    /// An IO operation fails. The file is left unfinished, as after a crash.
     pub fn chunk(&mut self, chunk: &[u8]) -> io::Result<()> {
         self.chunks += 1;
         self.piece(chunk)?;
@@ -110,10 +110,10 @@ impl<'a> SnapshotFile<'a> {
         Ok(())
     }
 
-    /// Makes it durable under its name, then removes the older ones.
+    /// Syncs the file and gives it its final name, then deletes the older snapshots.
     ///
     /// # Errors
-    /// The kernel refuses.
+    /// An IO operation fails.
     pub fn finish(mut self) -> io::Result<()> {
         self.put(&frames::end(self.chunks))?;
         self.io.sync(&self.file)?;
@@ -140,7 +140,7 @@ impl<'a> SnapshotFile<'a> {
     }
 }
 
-/// All snapshots, oldest first. What a crash left unfinished is removed.
+/// All finished snapshots, oldest first.
 pub(crate) fn list(directory: &Path) -> io::Result<Vec<(Index, PathBuf)>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(directory)? {
@@ -160,7 +160,7 @@ pub(crate) fn list(directory: &Path) -> io::Result<Vec<(Index, PathBuf)>> {
     Ok(found)
 }
 
-/// Removes what a crash left unfinished.
+/// Deletes the temporary files that a crash left behind.
 pub(crate) fn sweep(directory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
@@ -190,7 +190,7 @@ pub(crate) fn load(directory: &Path) -> Result<Option<Snapshot>, DamageError> {
         })
 }
 
-/// Reads a snapshot, or says where it is damaged.
+/// Decodes a snapshot. The error is the offset of the damage.
 pub(crate) fn parse(bytes: &Bytes) -> Result<Snapshot, usize> {
     if bytes.get(..8) != Some(MAGIC.as_slice()) {
         return Err(0);

@@ -1,4 +1,5 @@
-//! The log's thread: everything that queued while the last sync ran is written and synced as one.
+//! The log thread. It does group commit: all batches queued during one sync share the next write
+//! and sync.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,21 +19,22 @@ use crate::log::Log;
 use crate::recovery::{DamageError, cut, read};
 use crate::snapshot;
 
-/// Orders that wait for the thread; whoever orders more waits. Ours: more than the quorum has open.
+/// Requests queued for the thread. Full: the caller blocks. Ours: more than the quorum has in
+/// flight.
 const QUEUED_REQUESTS: usize = 1_024;
 
-/// What the thread tells.
+/// An event that the log thread reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Everything up to this ticket is durable.
     Persisted(Ticket),
     /// The snapshot of that index is durable.
     SnapshotSaved(Index),
-    /// There is no room. What was ordered is tried again until there is.
+    /// The disk is full. The write is retried until there is space.
     Full,
-    /// There is room again.
+    /// The disk has free space again.
     HasRoom,
-    /// The disk cannot be relied on; nothing more is written.
+    /// A write failed for the given reason. Nothing more is written.
     Failed(String),
 }
 
@@ -41,8 +43,8 @@ enum Request {
     Compact(Index),
 }
 
-/// The log of a master, open for writing. Dropped, it writes what was ordered and ends; what a full
-/// disk has no room for was never told to be durable, and is given up.
+/// A master's log, open for writing. Dropping it writes the queued batches and stops the thread.
+/// Batches that do not fit on a full disk are discarded; they were never acknowledged.
 #[derive(Debug)]
 pub struct LogWriter {
     requests: Option<SyncSender<Request>>,
@@ -55,7 +57,7 @@ pub struct LogWriter {
 
 type Callback = dyn Fn(Event) + Send + Sync;
 
-/// To whom it is told, and whether the writer ends: then nothing waits for room any more.
+/// The event callback, and a flag that is set on shutdown to stop the retries on a full disk.
 #[derive(Clone)]
 struct Notifier(Arc<Callback>, Arc<AtomicBool>);
 
@@ -65,12 +67,12 @@ impl std::fmt::Debug for Notifier {
     }
 }
 
-/// Whose turn it is to write a snapshot: the log's thread installs one while another may be saved.
+/// Serialises snapshot writes: the log thread may install one while another thread saves one.
 #[derive(Clone, Debug, Default)]
 struct Snapshots(Arc<Mutex<()>>);
 
 impl Snapshots {
-    /// Waits while the disk is full; nobody holds the turn meanwhile.
+    /// Retries while the disk is full, and releases the lock between attempts.
     fn save(
         &self,
         notify: &Notifier,
@@ -79,7 +81,7 @@ impl Snapshots {
         snapshot: &Snapshot,
     ) -> io::Result<()> {
         retried(notify, || {
-            // What a panicked holder left behind is an unfinished file, as after a crash.
+            // A panic leaves only an unfinished file, as a crash does, so poisoning is ignored.
             let _turn = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             snapshot::save(io, directory, snapshot)
         })
@@ -87,12 +89,12 @@ impl Snapshots {
 }
 
 impl LogWriter {
-    /// Opens the log in a folder, which is made if need be, cuts its torn tail and starts the thread.
-    /// Returns what the log held; `None` if it is new. `notify` is called from the thread and must not
-    /// wait.
+    /// Opens or creates the log in a directory, truncates a torn tail and starts the thread.
+    /// Returns the log's contents, or `None` for a new log. `notify` is called from background
+    /// threads and must not block.
     ///
     /// # Errors
-    /// [`DamageError`] if the log must not be continued, or the kernel refuses.
+    /// [`DamageError`] if the log is damaged or an IO operation fails.
     pub fn open(
         directory: &Path,
         io: Arc<dyn Io>,
@@ -130,12 +132,12 @@ impl LogWriter {
         Ok((writer, found.recovered))
     }
 
-    /// Orders a batch; [`Event::Persisted`] follows. Waits while too many orders wait.
+    /// Queues a batch; [`Event::Persisted`] follows. Blocks while the queue is full.
     pub fn persist(&self, ticket: Ticket, batch: Batch) {
         self.request(Request::Persist(ticket, Box::new(batch)));
     }
 
-    /// Orders the removal of the log up to that index.
+    /// Queues the deletion of the log up to this index.
     pub fn compact(&self, through: Index) {
         self.request(Request::Compact(through));
     }
@@ -145,7 +147,7 @@ impl LogWriter {
             .requests
             .as_ref()
             .expect("the thread ends with its writer");
-        // A thread that failed has said so; nothing more is promised.
+        // If the thread has exited, it has already reported its failure.
         drop(requests.send(request));
     }
 
@@ -187,7 +189,7 @@ impl Drop for LogWriter {
     }
 }
 
-/// Tries again while the disk is full, and tells so; any other error is final.
+/// Retries while the disk is full, and reports that state. Any other error is final.
 fn retried(notify: &Notifier, mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     let mut full = false;
     loop {
@@ -250,7 +252,8 @@ impl Worker {
         self.log.mark(&*self.io);
     }
 
-    /// The next order; `None` when there will be none.
+    /// Waits for the next request, and writes the mark when idle. `None` once the writer is
+    /// dropped.
     fn next(&mut self, waiting: &Receiver<Request>) -> Option<Request> {
         match waiting.recv_timeout(MARK_IDLE) {
             Ok(request) => Some(request),
@@ -265,7 +268,7 @@ impl Worker {
     fn group(&mut self, group: &[(Ticket, Box<Batch>)], through: Option<Index>) -> io::Result<()> {
         let (io, log, directory) = (&*self.io, &mut self.log, &self.directory);
         for (_, batch) in group {
-            // The log may point to a snapshot only once that is there.
+            // The snapshot must be durable before a record refers to it.
             if let Some(snapshot) = &batch.snapshot {
                 self.snapshots.save(&self.notify, io, directory, snapshot)?;
             }

@@ -1,8 +1,8 @@
-//! The log on disks that fail in every way that a seed can think of: what was acknowledged is found
-//! again, what was not is found whole or not at all, and damage is refused, never read as something else.
+//! Tests the log under seeded disk faults. Acknowledged batches survive, other batches survive
+//! whole or not at all, and damage is always rejected.
 //!
-//! A power cut ends a life at any write or sync; of what was not synced by then, each write is kept,
-//! lost or torn by itself. Space runs out in the middle of a write and comes back.
+//! Power can fail at any write or sync. Each unsynced write is then kept, lost or torn
+//! independently. Space can run out in the middle of a write, and return later.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use shoal_quorum::{
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What a log should hold after each batch that was ordered.
+/// The expected contents of the log after each submitted batch.
 struct Model {
     states: Vec<Recovered>,
     durable: usize,
@@ -101,7 +101,7 @@ impl Model {
         }
     }
 
-    /// Which of the states that may be there is there; what follows is forgotten.
+    /// Finds the permitted state that matches the recovered log, and discards the later states.
     fn find(&mut self, found: &Recovered) {
         let is = |state: &Recovered| {
             // A snapshot is written before the log points to it, and the log before it may stay.
@@ -131,16 +131,16 @@ impl Model {
     }
 }
 
-/// How a life of a log ends.
+/// When the writer is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// While batches may be under way.
+    /// While batches may be in flight.
     Sudden,
-    /// Once all is on disk.
+    /// After all batches are durable.
     Patient,
 }
 
-/// One life of a log: orders batches until the power fails or it has enough.
+/// Opens the log and submits a random number of batches, or fewer if the power fails.
 fn run_writer(
     folder: &Path,
     io: Arc<Faulty>,
@@ -161,7 +161,7 @@ fn run_writer(
             break;
         }
     }
-    // A writer that is dropped does not wait for room.
+    // A dropped writer does not wait for free space.
     let last = model.states.len() - 1;
     if ending == Ending::Patient && model.durable < last {
         await_ticket(&told, Ticket(last as u64), model);
@@ -238,7 +238,7 @@ fn a_disk_that_is_full_now_and_then_keeps_everything() {
     }
 }
 
-/// Bytes that rot where they lie: refused, or of no consequence.
+/// Bit rot is either rejected or harmless.
 #[test]
 fn rot_is_refused_and_never_read() {
     let mut refused = 0;

@@ -1,4 +1,4 @@
-//! The log through its thread: what was acknowledged is found again, damage is refused.
+//! Tests the log through its writer thread: acknowledged data survives, and damage is rejected.
 
 use std::fs::File;
 use std::io;
@@ -130,7 +130,7 @@ fn a_snapshot_replaces_the_log() {
     assert_eq!(recovered.entries, [entry(10, 2, "k")]);
 }
 
-/// A snapshot of one's own is saved beside the log while the log's thread installs a received one.
+/// A local snapshot is saved while the log thread installs a received one.
 #[test]
 fn snapshots_written_at_once_do_not_disturb_each_other() {
     for _ in 0..10 {
@@ -229,7 +229,7 @@ fn a_tail_is_truncated_only_if_it_was_not_acknowledged() {
             "cut at {cut}: {error}"
         );
     }
-    // Writing goes on where the tail was cut.
+    // Writing resumes where the tail was truncated.
     std::fs::write(&path, &after[..end - 1]).unwrap();
     std::fs::write(folder.path().join("mark"), &mark).unwrap();
     let (writer, _, told) = open(folder.path(), Arc::new(System));
@@ -268,7 +268,7 @@ fn a_flipped_bit_is_refused() {
     }
 }
 
-/// The kernel, out of room for some calls, or broken from some call on.
+/// An `Io` that reports a full disk for some calls, or fails permanently.
 #[derive(Debug, Default)]
 struct Faulty {
     full: AtomicU32,
@@ -310,7 +310,7 @@ impl Io for Faulty {
     }
 }
 
-/// Each record says that those before it are durable, so only the last one needs the mark.
+/// Each record lists its predecessors as durable, so only the last one needs the mark.
 #[test]
 fn a_batch_is_one_write_and_the_end_is_marked() {
     let folder = tempfile::tempdir().unwrap();
