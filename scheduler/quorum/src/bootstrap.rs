@@ -1,11 +1,11 @@
-//! How a quorum is founded, once: by a unanimous promise of exactly the expected masters.
+//! Bootstraps a cluster exactly once, by a unanimous promise of the expected masters.
 //!
-//! Every founder first *names* the set that it sees in gossip. Only when all of the set have named it
-//! does each make a durable *promise* of it, which it never withdraws; only when all have promised is
-//! the quorum founded. The cluster's id is a hash of the set, so that a founder that missed the last
-//! promise recognises in gossip that its own set was founded, and tells it from any other cluster.
+//! Each candidate first *proposes* the set of candidates that it sees in gossip. When all members
+//! of the set have proposed it, each makes a durable *promise*, which it never withdraws. When all
+//! have promised, the cluster is bootstrapped. The cluster id is a hash of the set, so a candidate
+//! that missed the last promise can recognise its own cluster in gossip.
 //!
-//! What deliberately does not live here: gossip (the shell says who is seen), the disk, and Raft.
+//! The shell supplies the candidates from gossip and stores the promise. Raft starts afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,14 +19,14 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::limits;
 use crate::message::MessageError;
 
-/// The set that a founder is bound to for ever: sorted, nobody twice.
+/// The set of masters to which a candidate is permanently committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
-    /// Who founds.
+    /// The initial voters, sorted and without duplicates.
     pub members: Vec<RaftId>,
 }
 
-/// The id of the cluster that a set of founders founds. Raft ids are random, so the set is unique.
+/// The id of the cluster that these masters bootstrap. Raft ids are random, so it is unique.
 pub fn cluster_of(members: &[RaftId]) -> ClusterId {
     let mut members = members.to_vec();
     members.sort_unstable();
@@ -39,27 +39,27 @@ pub fn cluster_of(members: &[RaftId]) -> ClusterId {
     ClusterId(hash.digest128())
 }
 
-/// What founders say to each other.
+/// A message between bootstrap candidates.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct BootstrapMessage {
-    /// The set that the sender names, sorted.
+    /// The set that the sender proposes, sorted.
     #[prost(uint64, repeated, tag = "1")]
     members: Vec<u64>,
-    /// Whether its promise of it is durable.
+    /// Whether the sender has durably promised that set.
     #[prost(bool, tag = "2")]
     promised: bool,
 }
 
 impl BootstrapMessage {
-    /// Its bytes.
+    /// Encodes the message.
     pub fn to_bytes(&self) -> Bytes {
         Bytes::from(self.encode_to_vec())
     }
 
-    /// Reads a message.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// [`MessageError`] when the bytes are no message, or one that no founder sends.
+    /// [`MessageError`] if the bytes are too long or malformed, or the set is invalid.
     pub fn from_bytes(bytes: Bytes) -> Result<BootstrapMessage, MessageError> {
         if bytes.len() > limits::BOOTSTRAP_BYTES {
             return Err(MessageError::TooLong {
@@ -83,24 +83,24 @@ impl BootstrapMessage {
 pub struct Candidate {
     /// Its raft id.
     pub id: RaftId,
-    /// How many founders it expects.
+    /// The number of masters that it expects to bootstrap the cluster.
     pub expects: u8,
 }
 
-/// What happened.
+/// An input to the bootstrap state machine.
 #[derive(Clone, Debug)]
 pub enum BootstrapInput {
     /// The deadline passed.
     Wake,
-    /// All living masters that gossip shows without a cluster; with or without this one.
+    /// All live masters without a cluster, according to gossip. This node may be omitted.
     Members(Vec<Candidate>),
     /// Gossip shows a cluster.
     ClusterSeen(ClusterId),
-    /// A candidate said something over its own stream.
+    /// A message from another candidate, received over that candidate's own connection.
     Receive {
-        /// Who.
+        /// The sender.
         from: RaftId,
-        /// What.
+        /// Its proposal or promise.
         message: BootstrapMessage,
     },
     /// The promise is durable.
@@ -113,46 +113,46 @@ pub enum BootstrapOutput {
     /// Make the promise durable, then answer [`BootstrapInput::Persisted`]. It is given to every later
     /// [`Bootstrap::new`] on this disk.
     Persist(Promise),
-    /// Tell a candidate; it may be lost.
+    /// Send a message to a candidate. Delivery is not guaranteed.
     Send {
-        /// To whom.
+        /// The recipient.
         to: RaftId,
-        /// What.
+        /// This node's proposal or promise.
         message: BootstrapMessage,
     },
-    /// The quorum is founded: start it with [`crate::found`] of these members.
+    /// The cluster is bootstrapped. Start Raft with [`crate::found`] of these members.
     Founded {
         /// The cluster's id.
         cluster: ClusterId,
-        /// The first voters, this one among them.
+        /// The initial voters, including this node.
         members: Vec<RaftId>,
     },
-    /// There is a cluster already, which this node did not found: join it with an empty disk.
+    /// A cluster exists that this node did not bootstrap. Join it with an empty log.
     Join {
-        /// Which.
+        /// The cluster's id.
         cluster: ClusterId,
     },
-    /// Nothing has come of it yet; said once a minute.
+    /// The bootstrap is still incomplete. Reported once a minute.
     Waiting(Waiting),
 }
 
 /// Why there is no quorum yet. Lists are sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    /// How many founders are expected.
+    /// The expected number of masters.
     pub expected: u8,
-    /// The candidates seen that expect as many, this one among them.
+    /// The visible candidates that expect the same number, including this node.
     pub seen: Vec<RaftId>,
     /// Candidates seen that expect another number.
     pub other_number: Vec<Candidate>,
-    /// Founders of the named set that have not said anything.
+    /// Members of the proposed set that have sent no message.
     pub silent: Vec<RaftId>,
-    /// Founders that name another set, or have promised one.
+    /// Members of the proposed set that propose or have promised a different one.
     pub differing: Vec<RaftId>,
 }
 
 impl Waiting {
-    /// All of it for people, who know a master by what `name` gives.
+    /// Formats the report for operators. `name` returns a master's display name.
     pub fn describe(&self, name: impl Fn(RaftId) -> String) -> String {
         let listed = |ids: &[RaftId]| {
             let names: Vec<String> = ids.iter().map(|id| name(*id)).collect();
@@ -191,15 +191,15 @@ impl Waiting {
     }
 }
 
-/// Why a bootstrap cannot begin. Nothing was made.
+/// Why a bootstrap cannot start.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BootstrapError {
-    /// No such number of founders.
+    /// The expected number of masters is out of range.
     #[error("a cluster is bootstrapped by 1 to {limit} masters, not by {expects}")]
     Number {
-        /// The number asked for.
+        /// The configured number.
         expects: u8,
-        /// The most there may be.
+        /// The largest allowed number.
         limit: usize,
     },
     /// The promise on disk is not this node's.
@@ -210,10 +210,10 @@ pub enum BootstrapError {
     },
 }
 
-/// One founder.
+/// The bootstrap state machine of one candidate.
 ///
-/// Invariants: it asks for at most one promise in its life; what it says to be promised is durable;
-/// it founds only a set that all its members have promised, or that is known to have been founded.
+/// Invariants: it makes at most one promise; it announces a promise only once that is durable; it
+/// bootstraps only a set that all members have promised, or whose cluster is known to exist.
 #[derive(Debug)]
 pub struct Bootstrap {
     id: RaftId,
@@ -221,7 +221,8 @@ pub struct Bootstrap {
     candidates: Vec<Candidate>,
     promise: Option<Vec<RaftId>>,
     durable: bool,
-    /// What each founder said last; a promise is not taken back by an older word.
+    /// Each candidate's latest set, and whether it is promised. A late proposal never replaces a
+    /// promise.
     received: BTreeMap<RaftId, (Vec<RaftId>, bool)>,
     ended: bool,
     outputs: VecDeque<BootstrapOutput>,
@@ -230,10 +231,11 @@ pub struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// A founder that expects so many with itself, bound by the promise on its disk if there is one.
+    /// Creates a candidate that expects `expects` masters, including itself. `promise` is the one
+    /// on its disk, if any.
     ///
     /// # Errors
-    /// [`BootstrapError`] for an impossible number or another's promise.
+    /// [`BootstrapError`] if the number is out of range, or the promise does not include this node.
     pub fn new(
         id: RaftId,
         expects: u8,
@@ -265,7 +267,7 @@ impl Bootstrap {
         Ok(bootstrap)
     }
 
-    /// Takes in what happened.
+    /// Processes an input.
     pub fn step(&mut self, now: Instant, input: BootstrapInput) {
         match input {
             BootstrapInput::Wake => {}
@@ -303,12 +305,12 @@ impl Bootstrap {
         }
     }
 
-    /// The next thing to do; call it until there is none.
+    /// Takes the next output. Call it until it returns `None`.
     pub fn poll_output(&mut self) -> Option<BootstrapOutput> {
         self.outputs.pop_front()
     }
 
-    /// When to step [`BootstrapInput::Wake`]; never once it has ended.
+    /// When to step [`BootstrapInput::Wake`]. `None` once the bootstrap has ended.
     pub fn next_deadline(&self) -> Option<Instant> {
         (!self.ended).then(|| self.next_send.min(self.next_report))
     }
@@ -348,9 +350,9 @@ impl Bootstrap {
         seen
     }
 
-    /// The set that this founder names: the promised one, or what it sees if that is just enough, or,
-    /// if it sees too many, a set with itself that another is bound to: a latecomer must not hold up
-    /// those who promised before it came.
+    /// The set that this candidate proposes: its promise, or else the visible candidates if their
+    /// number is exactly right. If it sees too many, it adopts a set that includes it and that
+    /// another candidate has promised, so that a latecomer cannot block the bootstrap.
     fn named(&self) -> Option<Vec<RaftId>> {
         if let Some(promise) = &self.promise {
             return Some(promise.clone());
@@ -382,7 +384,8 @@ impl Bootstrap {
         if known && (!bound || message.promised) {
             self.received.insert(from, (set, message.promised));
         }
-        // One that has not promised, or that asks a founder that is through, lacks this one's word.
+        // The sender lacks this node's promise if it has not promised, or still sends after this
+        // node has finished.
         if (self.ended || !message.promised) && self.durable {
             self.send_to(from);
         }
@@ -401,7 +404,7 @@ impl Bootstrap {
         }
     }
 
-    /// Promises and founds as soon as all others have done as much.
+    /// Promises once all members propose the set, and bootstraps once all have promised it.
     fn proceed(&mut self) {
         let Some(named) = self.named().filter(|_| !self.ended) else {
             return;

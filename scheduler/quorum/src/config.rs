@@ -1,4 +1,4 @@
-//! The knobs of one quorum machine. What deliberately does not live here: bounds (`limits.rs`).
+//! The configuration of a quorum state machine. Fixed limits are in `limits.rs`.
 
 use std::time::Duration;
 
@@ -7,31 +7,32 @@ use thiserror::Error;
 
 use crate::limits;
 
-/// What a machine is told once.
+/// The settings of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Who it is: minted with its data directory, never used again.
+    /// The replica's Raft id. It is generated with the data directory and never reused.
     pub id: RaftId,
-    /// The life of its node; makes the contexts of reads unique across restarts.
+    /// The node's generation, which makes read contexts unique across restarts.
     pub generation: Generation,
-    /// What all its chance is drawn from.
+    /// The seed of its RNG.
     pub seed: u64,
-    /// The step of Raft's clock. Default 50 ms. Source: ours.
+    /// The interval of Raft's logical clock. Default 50 ms. Source: ours.
     pub tick: Duration,
     /// Ticks between heartbeats. Default 2.
     pub heartbeat_ticks: u32,
-    /// Ticks without a leader before an election, at least; at most twice as many. Default 16, which
-    /// is 800 to 1 600 ms: a dead process shows itself sooner, by its broken stream.
+    /// The minimum election timeout in ticks; the maximum is twice that. Default 16, which gives
+    /// 800 to 1 600 ms. A crashed leader is detected sooner, by its broken connection.
     pub election_ticks: u32,
-    /// Entries in memory after which a snapshot is wanted; their bytes are bounded apart. Default
-    /// [`limits::TAIL_ENTRIES_WANT`]. Fewer make a restart quicker, and snapshots more frequent.
+    /// The number of entries in memory that triggers a snapshot; their bytes have a separate limit.
+    /// Default [`limits::TAIL_ENTRIES_WANT`]. A lower value gives faster restarts and more
+    /// snapshots.
     pub snapshot_after: usize,
-    /// Entries before a snapshot that stay in memory for a peer that is a little behind. Default
-    /// [`limits::TAIL_ENTRIES_KEPT`]. Fewer send whole snapshots sooner.
+    /// The number of entries before a snapshot that stay in memory for lagging peers. Default
+    /// [`limits::TAIL_ENTRIES_KEPT`]. With a lower value, peers need a full snapshot sooner.
     pub entries_kept: usize,
 }
 
-/// Why a configuration is refused. Nothing was made.
+/// Why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConfigError {
     /// Raft ids are never zero.
@@ -40,7 +41,7 @@ pub enum ConfigError {
     /// The clock would not advance.
     #[error("tick is zero")]
     NoTick,
-    /// Heartbeats must come several times in an election timeout.
+    /// The heartbeat interval is zero, or not shorter than the election timeout.
     #[error("election timeout of {election} ticks is not above the heartbeat of {heartbeat} ticks")]
     ElectionTooShort {
         /// Configured election ticks.
@@ -65,7 +66,7 @@ impl Config {
         }
     }
 
-    /// How long a leader may be silent before an election, at least.
+    /// The minimum election timeout.
     pub fn election_timeout(&self) -> Duration {
         self.tick * self.election_ticks
     }

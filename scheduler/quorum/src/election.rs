@@ -1,8 +1,9 @@
-//! When to campaign: the election timeout from our seeded RNG, and the hint of a broken stream.
+//! Decides when to campaign: after a seeded election timeout, or early if the connection to the
+//! leader breaks.
 //!
-//! Raft draws its timeout from an ambient generator at every reset. [`ElectionClock`] overwrites it
-//! with a pure function of seed, id, term, role and the number of times that the waiting began anew,
-//! so that one seed gives one trace, and two replicas that drew alike once do not do so for ever.
+//! Raft draws its timeout from a global RNG at every reset. [`ElectionClock`] overwrites it with a
+//! pure function of the seed, id, term, role and number of resets. One seed therefore gives one
+//! trace, and two replicas that draw the same timeout once do not keep doing so.
 
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ impl ElectionClock {
         }
     }
 
-    /// The timeout in ticks, given where Raft stands; to be asked after everything that Raft did.
+    /// The timeout in ticks for Raft's current state. Call it after every call into Raft.
     pub(crate) fn timeout(&mut self, term: u64, role: u64, elapsed: usize) -> usize {
         if elapsed < self.elapsed {
             self.resets += 1;
@@ -47,22 +48,22 @@ impl ElectionClock {
     }
 }
 
-/// Attempts to be elected before the timeout, because the leader's stream broke.
+/// The schedule of early election attempts after the connection to the leader breaks.
 ///
-/// Two that try in the same moment each vote for themselves, and neither wins. Therefore everybody waits
-/// by rank, between attempts too: whoever collided once is apart the next time.
+/// Two replicas that campaign simultaneously split the vote. Each therefore adds a delay by its
+/// rank, before every attempt, so that a collision does not repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hint {
-    /// When to try.
+    /// The time of the next attempt.
     pub(crate) next: Instant,
-    /// How often to try still.
+    /// The number of remaining attempts.
     left: u32,
-    /// How much longer than the first of the others it waits.
+    /// The delay for this replica's rank.
     stagger: Duration,
 }
 
 impl Hint {
-    /// A replica of that rank notices.
+    /// Schedules the first attempt of a replica with this rank.
     pub(crate) fn new(now: Instant, rank: u32) -> Hint {
         let stagger = limits::HINT_STAGGER * rank;
         Hint {
@@ -72,7 +73,7 @@ impl Hint {
         }
     }
 
-    /// The hint after an attempt; none when it was the last.
+    /// Schedules the next attempt. `None` after the last one.
     pub(crate) fn again(self, now: Instant) -> Option<Hint> {
         (self.left > 1).then(|| Hint {
             next: now + limits::HINT_RETRY + self.stagger,
@@ -81,7 +82,7 @@ impl Hint {
         })
     }
 
-    /// Waits while a vote, given to another or asked for, may lead to something.
+    /// Postpones the next attempt while an election that this replica voted in may still succeed.
     pub(crate) fn yielded(self, now: Instant) -> Hint {
         Hint {
             next: self.next.max(now + limits::HINT_YIELD + self.stagger),

@@ -1,6 +1,6 @@
-//! What is durable: entries, the hard state, snapshots, and what a restart finds of them.
+//! The durable state: entries, the hard state, snapshots, and what a restart recovers.
 //!
-//! What deliberately does not live here: how they look on disk (`node/base/disk`).
+//! Their on-disk format is in `node/base/disk`.
 
 use std::sync::Arc;
 
@@ -35,8 +35,8 @@ pub struct LogEntry {
 }
 
 impl LogEntry {
-    /// What a change of the membership says, for people; `None` for any other entry, and for bytes that
-    /// are no change.
+    /// Describes a membership change for operators. `None` for other entries and for undecodable
+    /// changes.
     pub fn change_text(&self) -> Option<String> {
         match self.kind {
             EntryKind::Data => None,
@@ -50,13 +50,13 @@ impl LogEntry {
 pub struct HardState {
     /// The latest term seen.
     pub term: Term,
-    /// Who got this node's vote in that term.
+    /// The candidate that this node voted for in that term.
     pub vote: Option<RaftId>,
-    /// How far the log was known to be committed; a hint, which may be lower than the truth.
+    /// The last known commit index. It is a hint, and may be lower than the real one.
     pub commit: Index,
 }
 
-/// An image of the state machine that stands for all entries up to its index.
+/// A copy of the state machine that replaces all entries up to its index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     /// The last entry it covers.
@@ -65,25 +65,26 @@ pub struct Snapshot {
     pub term: Term,
     /// The membership at that index.
     pub membership: Membership,
-    /// The state machine's own bytes, in its own pieces. None when a cluster is founded: the state
-    /// machine is empty.
+    /// The encoded state, in chunks of the state machine's choice. Empty for a newly bootstrapped
+    /// cluster.
     pub chunks: Arc<[Bytes]>,
 }
 
-/// What the disk must make durable as one: all of it or none.
+/// A set of writes that must become durable atomically.
 ///
 /// The order within: snapshot, entries, hard state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     /// The new hard state.
     pub hard_state: Option<HardState>,
-    /// New entries, without gaps. Whatever the log holds at or after the first one's index is void.
+    /// New entries, without gaps. They replace all stored entries from the first one's index on.
     pub entries: Vec<LogEntry>,
     /// A snapshot received from the leader: it replaces the log and everything before it.
     pub snapshot: Option<Snapshot>,
 }
 
-/// What a restart finds on its disk. The default is an empty disk: a learner to be.
+/// The state recovered from disk. The default is an empty disk, for a master that will join as a
+/// learner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// The last hard state.
@@ -94,15 +95,16 @@ pub struct Recovered {
     pub entries: Vec<LogEntry>,
 }
 
-/// Why what was recovered is not a log. The disk lost or mixed something: the node must not serve.
+/// Why the recovered state is not a valid log. The disk lost or reordered writes, so the node must
+/// not serve.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RecoveryError {
     /// An entry is missing.
     #[error("log has entry {found} where entry {expected} belongs")]
     Gap {
-        /// The index that should come.
+        /// The expected index.
         expected: Index,
-        /// The index that came.
+        /// The actual index.
         found: Index,
     },
     /// The log begins after the snapshot ends.
@@ -113,10 +115,10 @@ pub enum RecoveryError {
         /// The snapshot's index, 0 without one.
         snapshot: Index,
     },
-    /// Terms never fall along a log.
+    /// An entry has a lower term than its predecessor.
     #[error("entry {index} has term {term}, below the term {before} before it")]
     TermFalls {
-        /// Where.
+        /// The entry's index.
         index: Index,
         /// Its term.
         term: Term,
@@ -136,9 +138,10 @@ pub enum RecoveryError {
     Refused(String),
 }
 
-/// What a founding member starts from: a log of one committed entry, the membership itself.
+/// The initial state of a master that bootstraps a cluster: a committed snapshot at index 1 that
+/// holds only the membership.
 ///
-/// All founders must be given the same set; order and repetition do not matter.
+/// All initial voters must pass the same set. Order and duplicates do not matter.
 pub fn found(members: &[RaftId]) -> Recovered {
     let membership = Membership::of(members);
     assert!(

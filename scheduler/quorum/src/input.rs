@@ -1,4 +1,4 @@
-//! Everything that can happen to a quorum machine.
+//! The inputs of the quorum state machine.
 
 use std::sync::Arc;
 
@@ -8,48 +8,50 @@ use shoal_api::{Index, RaftId};
 use crate::membership::MembershipChange;
 use crate::message::Message;
 
-/// Names one read for its caller; the machine only hands it back.
+/// The caller's id for a read. It is returned unchanged with the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Numbers what the disk was asked to make durable. It rises with every [`crate::Output::Persist`].
+/// The sequence number of a disk write. It rises with every [`crate::Output::Persist`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What happened.
+/// An input to [`crate::Quorum::step`].
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The deadline passed.
     Wake,
     /// A peer sent a message over its authenticated stream.
     Receive {
-        /// Whose stream it was.
+        /// The authenticated sender.
         from: RaftId,
-        /// What it said.
+        /// The decoded message.
         message: Message,
     },
-    /// The stream to a peer broke: its process is gone, or the way to it. A hint, which may be wrong.
+    /// The connection to a peer broke, so its process or the network may have failed. This is only
+    /// a hint.
     StreamBroken {
-        /// Which peer.
+        /// The peer's Raft id.
         peer: RaftId,
     },
-    /// Replicate these bytes, at least one. Only a leader can; else, or when it is overloaded, they
-    /// come back with [`crate::Output::ProposalDropped`]. What is not dropped may still be lost with
-    /// the leader: the caller recognises its proposals in [`crate::Output::Apply`].
+    /// Replicate these bytes, which must not be empty. A follower or an overloaded leader returns
+    /// them in [`crate::Output::ProposalDropped`]. An accepted proposal can still be lost in a
+    /// leader change, so the caller must look for it in [`crate::Output::Apply`].
     Propose {
         /// The bytes, at most [`crate::limits::ENTRY_BYTES`].
         data: Bytes,
     },
-    /// Tell when this replica has applied everything that was committed when this was asked.
+    /// Start a linearizable read: report when this replica has applied everything committed before
+    /// this input.
     Read {
         /// Returned with the answer.
         context: ReadId,
     },
     /// Change the membership.
     Change(MembershipChange),
-    /// Hand leadership over.
+    /// Transfer leadership.
     Transfer {
-        /// To whom; without one, to the voter that has most of the log.
+        /// The new leader. `None` selects the voter with the longest log.
         to: Option<RaftId>,
     },
     /// Everything up to this ticket is durable.
@@ -57,7 +59,7 @@ pub enum Input {
         /// The latest durable one.
         ticket: Ticket,
     },
-    /// An image of the state machine is ready, as it was after it applied that index.
+    /// A snapshot of the state machine is ready.
     SnapshotTaken {
         /// The last entry in it.
         index: Index,
@@ -66,11 +68,11 @@ pub enum Input {
     },
     /// A snapshot of [`crate::Output::SaveSnapshot`] is durable.
     SnapshotSaved {
-        /// Which.
+        /// The snapshot's index.
         index: Index,
     },
-    /// The disk has no room for more log: new proposals are refused, promises are kept.
+    /// The disk is full. New proposals are refused, and accepted ones are kept.
     DiskFull,
-    /// The disk has room again.
+    /// The disk has free space again.
     DiskHasRoom,
 }

@@ -1,15 +1,14 @@
-//! The quorum: Raft as a machine, and the bootstrap that founds it.
+//! Raft as a state machine without IO, and the protocol that bootstraps a cluster.
 //!
-//! What lives here is the only code that sees the `raft` crate. What deliberately does not: disk
-//! (`node/base/disk` writes what [`Output::Persist`] asks for), sockets (the shell carries
-//! [`Message`]s), clocks (time is an argument), entropy (chance is a seed), and any knowledge of what
-//! the proposed bytes mean.
+//! This is the only crate that uses the `raft` crate. `node/base/disk` performs the writes of
+//! [`Output::Persist`], and the shell carries [`Message`]s. Time is an argument, randomness comes
+//! from a seed, and proposed bytes are opaque.
 //!
-//! A driver owns one [`Quorum`]. It hands in everything that happens with [`Quorum::step`], several
-//! inputs in a row if it has them, and then takes outputs with [`Quorum::poll_output`] until there is
-//! none: what was proposed between two polls travels in one append and one sync. When
-//! [`Quorum::next_deadline`] passes it steps [`Input::Wake`]. Outputs must be acted upon in order; the
-//! machine itself withholds what depends on the disk until [`Input::Persisted`].
+//! A driver owns one [`Quorum`]. It passes one or more inputs to [`Quorum::step`], and then calls
+//! [`Quorum::poll_output`] until that returns `None`. All proposals between two polls share one
+//! append and one sync. When [`Quorum::next_deadline`] passes, the driver steps [`Input::Wake`]. It
+//! must execute the outputs in order. The state machine withholds outputs that depend on a write
+//! until [`Input::Persisted`].
 
 pub mod bootstrap;
 mod config;

@@ -1,7 +1,6 @@
-//! Who votes, who learns, and how that may change.
+//! The voters and learners of the quorum, and the changes to them.
 //!
-//! What deliberately does not live here: when to change it. The master or an operator asks, one
-//! change at a time.
+//! The master or an operator decides when to request a change. Only one runs at a time.
 
 use std::fmt;
 
@@ -9,22 +8,23 @@ use serde::{Deserialize, Serialize};
 use shoal_api::RaftId;
 use thiserror::Error;
 
-/// The members of the quorum at one index. All lists are sorted and hold nobody twice.
+/// The members of the quorum at one index. No list has duplicates, and all but `removed` are
+/// sorted.
 ///
-/// Invariants: `learners` is disjoint from both halves of the voters; `learners_next` is a part of
-/// `outgoing`; nobody in `removed` is in any other list.
+/// Invariants: `learners` is disjoint from `voters` and `outgoing`; `learners_next` is a subset of
+/// `outgoing`; `removed` is disjoint from all other lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// Who votes.
+    /// The voters.
     pub voters: Vec<RaftId>,
-    /// Who voted before, while a joint change is under way: then both majorities are needed.
+    /// The previous voters during a joint change, which needs a majority of both sets.
     pub outgoing: Vec<RaftId>,
-    /// Who receives the log and does not vote.
+    /// The members that replicate the log without a vote.
     pub learners: Vec<RaftId>,
-    /// Who becomes a learner when the joint change ends.
+    /// The outgoing voters that become learners when the joint change ends.
     pub learners_next: Vec<RaftId>,
-    /// Who was removed, and never returns. The latest [`crate::limits::REMOVED_IDS`] are kept, in
-    /// the order of their removal.
+    /// The ids that were permanently removed. The latest [`crate::limits::REMOVED_IDS`] are kept,
+    /// in the order of their removal.
     pub removed: Vec<RaftId>,
 }
 
@@ -40,12 +40,12 @@ impl Membership {
         }
     }
 
-    /// Whether it votes, in either half of a joint change.
+    /// Whether `id` is a voter, in either half of a joint change.
     pub fn votes(&self, id: RaftId) -> bool {
         self.voters.contains(&id) || self.outgoing.contains(&id)
     }
 
-    /// Whether it belongs to it at all.
+    /// Whether `id` is a voter or a learner.
     pub fn contains(&self, id: RaftId) -> bool {
         self.votes(id) || self.learners.contains(&id)
     }
@@ -55,7 +55,7 @@ impl Membership {
         !self.outgoing.is_empty()
     }
 
-    /// Everybody in it, sorted.
+    /// All voters and learners, sorted.
     pub fn members(&self) -> Vec<RaftId> {
         let mut all: Vec<RaftId> = self
             .voters
@@ -73,27 +73,28 @@ impl Membership {
 /// One change of the membership. Only the leader can begin one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Lets a newcomer receive the log.
+    /// Adds a master that replicates the log without a vote.
     AddLearner {
-        /// Who.
+        /// The new master.
         id: RaftId,
     },
-    /// Gives a caught-up learner a vote: one voter more.
+    /// Makes a caught-up learner an additional voter.
     Promote {
-        /// Which learner.
+        /// The learner to promote.
         id: RaftId,
     },
-    /// Puts a caught-up learner in a voter's place, in one joint change, and removes that voter for
-    /// ever. The number of voters stays.
+    /// Replaces a voter with a caught-up learner in one joint change, and removes that voter
+    /// permanently.
     Replace {
-        /// The voter that goes.
+        /// The voter to remove.
         old: RaftId,
-        /// The learner that takes its place.
+        /// The learner to promote.
         new: RaftId,
     },
-    /// Removes a learner or a voter for ever. Its own leader cannot be removed: it hands over first.
+    /// Removes a learner or a voter permanently. The leader must transfer leadership before it can
+    /// be removed.
     Remove {
-        /// Who.
+        /// The member to remove.
         id: RaftId,
     },
 }
@@ -109,73 +110,74 @@ impl fmt::Display for MembershipChange {
     }
 }
 
-/// Why a change did not begin. Nothing changed.
+/// Why a membership change was refused. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ChangeRefusal {
-    /// Ask the leader.
+    /// This replica is not the leader. Retry on the leader.
     #[error("not the leader")]
     NotLeader {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<RaftId>,
     },
-    /// The leader has not committed an entry of its own term. Ask again.
+    /// The leader has not yet committed an entry in its term. Retry later.
     #[error("the leader's term has just begun")]
     TermTooYoung,
-    /// Another change is under way. Ask again.
+    /// Another change is in progress. Retry later.
     #[error("another change is in progress")]
     Busy,
-    /// Leadership is being handed over. Ask the next leader.
+    /// A leadership transfer is in progress. Retry on the next leader.
     #[error("leadership is being handed over")]
     Transferring,
-    /// It was removed once, and ids never return.
+    /// The id was removed, and cannot be reused.
     #[error("{id} was removed and cannot rejoin")]
     Removed {
-        /// Who.
+        /// The id that the change named.
         id: RaftId,
     },
-    /// It is already what it should become.
+    /// The master to add is already a member, or the one to promote is already a voter.
     #[error("{id} is already a member")]
     AlreadyMember {
-        /// Who.
+        /// The id that the change named.
         id: RaftId,
     },
-    /// It is not a member.
+    /// The master to remove is not a member.
     #[error("{id} is not a member")]
     Unknown {
-        /// Who.
+        /// The id that the change named.
         id: RaftId,
     },
     /// Only a learner can get a vote.
     #[error("{id} is not a learner")]
     NotLearner {
-        /// Who.
+        /// The id that the change named.
         id: RaftId,
     },
     /// Only a voter can be replaced.
     #[error("{id} is not a voter")]
     NotVoter {
-        /// Who.
+        /// The id that the change named.
         id: RaftId,
     },
-    /// The learner lacks too much of the log. Ask again when it has caught up.
+    /// The learner lags too far behind. Retry when it has caught up.
     #[error("{id} has not caught up with the log")]
     NotCaughtUp {
-        /// Who.
+        /// The lagging learner.
         id: RaftId,
     },
-    /// The leader cannot go; it has begun to hand over. Ask the next leader.
+    /// The leader cannot remove itself, and has started a leadership transfer. Retry on the next
+    /// leader.
     #[error("{id} is the leader and is transferring leadership first; try again in a moment")]
     IsLeader {
-        /// Who.
+        /// The leader's id.
         id: RaftId,
     },
-    /// There would be no voter, or no majority that answers.
+    /// No voter would remain, or no majority of the remaining voters is reachable.
     #[error("too few of the remaining voters are reachable")]
     TooFewVoters,
-    /// There are as many members as there may be.
+    /// The quorum has the maximum number of members.
     #[error("there are {limit} members, which is the limit")]
     TooMany {
-        /// How many there may be.
+        /// The maximum number of members.
         limit: usize,
     },
 }

@@ -1,6 +1,6 @@
-//! What masters say to each other: `prost` frames of our own, versioned by their field numbers.
+//! The messages between masters: Shoal's own `prost` frames, versioned by their field numbers.
 //!
-//! The `raft` crate's own message types never meet bytes from a network: `wire.rs` translates.
+//! The `raft` crate's message types are never decoded from the network. `wire.rs` translates.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -9,18 +9,18 @@ use thiserror::Error;
 
 use crate::limits;
 
-/// One message between two masters. Opaque to its carrier.
+/// A message between two masters. It is opaque to the transport.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Message {
-    /// The raft id it is for; another one drops it.
+    /// The recipient's Raft id. Any other replica drops the message.
     #[prost(uint64, tag = "1")]
     pub(crate) to: u64,
-    /// What it says.
+    /// The payload.
     #[prost(oneof = "Body", tags = "2, 3, 4")]
     pub(crate) body: Option<Body>,
 }
 
-/// What a message says.
+/// The payload of a message.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub(crate) enum Body {
     /// A message of Raft.
@@ -59,7 +59,7 @@ pub(crate) struct RaftFrame {
     pub(crate) entries: Vec<EntryFrame>,
 }
 
-/// Which message of Raft. Those that a node only says to itself have no number here.
+/// The type of a Raft message. Raft's node-local message types have no number here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum FrameKind {
     Unknown = 0,
@@ -89,7 +89,7 @@ pub(crate) struct EntryFrame {
     pub(crate) data: Bytes,
 }
 
-/// One piece of a snapshot. Every piece names its snapshot whole, so that each stands for itself.
+/// One piece of a snapshot. Every piece repeats the snapshot's metadata, so it is self-contained.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct SnapshotPiece {
     /// The sender's term.
@@ -101,10 +101,10 @@ pub(crate) struct SnapshotPiece {
     pub(crate) index_term: u64,
     #[prost(message, optional, tag = "4")]
     pub(crate) membership: Option<MembershipFrame>,
-    /// Which piece, from 0.
+    /// The piece's number, starting at 0.
     #[prost(uint64, tag = "5")]
     pub(crate) sequence: u64,
-    /// How many pieces there are.
+    /// The total number of pieces.
     #[prost(uint64, tag = "6")]
     pub(crate) pieces: u64,
     /// Whether a chunk of the state machine ends with this piece.
@@ -124,7 +124,7 @@ pub(crate) struct SnapshotReceived {
     /// Pieces that arrived without a gap.
     #[prost(uint64, tag = "3")]
     pub(crate) received: u64,
-    /// The receiver cannot take it.
+    /// Whether the receiver rejects the snapshot.
     #[prost(bool, tag = "4")]
     pub(crate) refused: bool,
 }
@@ -144,41 +144,41 @@ pub(crate) struct MembershipFrame {
     pub(crate) removed: Vec<u64>,
 }
 
-/// Why bytes are not a message. The carrier drops and counts them; nothing changed.
+/// Why a message cannot be decoded. The transport drops and counts it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum MessageError {
-    /// More bytes than a message may have.
+    /// The message exceeds the size limit.
     #[error("quorum message has {bytes} bytes, at most {limit} are allowed")]
     TooLong {
-        /// How many.
+        /// Its size in bytes.
         bytes: usize,
-        /// How many there may be.
+        /// The size limit in bytes.
         limit: usize,
     },
-    /// Not a frame.
+    /// The bytes are not a valid frame.
     #[error("quorum message is malformed: {0}")]
     Malformed(String),
 }
 
 impl Message {
-    /// Its bytes.
+    /// Encodes the message.
     pub fn to_bytes(&self) -> Bytes {
         Bytes::from(self.encode_to_vec())
     }
 
-    /// How many bytes [`Message::to_bytes`] makes.
+    /// The encoded size in bytes.
     pub fn size(&self) -> usize {
         self.encoded_len()
     }
 
-    /// What it shows of its sender's term and vote, for those who watch over a quorum; nothing if it
-    /// shows neither.
+    /// The sender's term and vote as this message reveals them, for invariant checks. `None` if it
+    /// reveals neither.
     pub fn term_and_vote(&self, from: RaftId) -> Option<(Term, Option<RaftId>)> {
         let Some(Body::Raft(frame)) = &self.body else {
             return None;
         };
         let vote = match frame.kind() {
-            // Questions ahead of an election name the next term, those of readers none.
+            // Pre-votes carry the next term, and read-index requests carry none.
             FrameKind::RequestPreVote
             | FrameKind::RequestPreVoteResponse
             | FrameKind::ReadIndex
@@ -196,10 +196,10 @@ impl Message {
         Some((Term(frame.term), vote))
     }
 
-    /// Reads a message; the entries in it share the given bytes.
+    /// Decodes a message. Its entries share the given buffer.
     ///
     /// # Errors
-    /// [`MessageError`] when there are too many bytes or they are no message.
+    /// [`MessageError`] if the bytes are too long or malformed.
     pub fn from_bytes(bytes: Bytes) -> Result<Message, MessageError> {
         if bytes.len() > limits::MESSAGE_BYTES {
             return Err(MessageError::TooLong {

@@ -1,4 +1,4 @@
-//! Everything that a quorum machine can ask for or tell.
+//! The outputs of the quorum state machine.
 
 use std::sync::Arc;
 
@@ -16,67 +16,68 @@ use crate::status::Status;
 pub enum Applied {
     /// Proposed bytes.
     Data(Bytes),
-    /// Nothing: the first entry of a leader's term, or a change that came too late.
+    /// No content: the first entry of a leader's term, or a membership change that cannot be
+    /// applied.
     Empty,
-    /// The membership from here on.
+    /// The new membership.
     Membership(Membership),
 }
 
-/// Why proposed bytes come back. They are in no log; the caller may propose them again.
+/// Why a proposal was dropped. It is in no log, so the caller may propose it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// Another leads, or nobody does.
+    /// This replica is not the leader.
     NotLeader {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<RaftId>,
     },
-    /// Leadership is being handed over.
+    /// A leadership transfer is in progress.
     Transferring,
-    /// Too much is proposed and not committed, or the log in memory is at its bound.
+    /// Too much data is uncommitted, or the in-memory log is at its limit.
     Overloaded,
-    /// The disk has no room for more log.
+    /// The disk is full.
     DiskFull,
-    /// The bytes are more than an entry may hold.
+    /// The proposal exceeds the size limit of an entry.
     TooLarge,
 }
 
-/// How an attempt to hand leadership over ended.
+/// The result of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransferOutcome {
-    /// This node does not lead any more. Who does follows as [`Output::Status`].
+    /// This node has stepped down. [`Output::Status`] reports the new leader.
     Done,
-    /// It did not happen within an election timeout; this node leads on.
+    /// The transfer did not finish within an election timeout. This node remains the leader.
     TimedOut,
     /// This node does not lead.
     NotLeader,
-    /// There is no other voter that answers, or the one named is none.
+    /// No other voter is reachable, or the requested one is not a reachable voter.
     NoCandidate,
 }
 
-/// What the driver must do or pass on, in this order.
+/// An action or event for the driver. Outputs must be handled in order.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Send to a peer. It may be lost; order between two peers' messages does not matter.
+    /// Send a message to a peer. It may be lost, and the order across peers does not matter.
     Send {
-        /// To whom.
+        /// The recipient.
         to: RaftId,
-        /// What.
+        /// The message to deliver.
         message: Message,
     },
     /// Make durable, in the order of the tickets, and answer [`crate::Input::Persisted`]. Several may
     /// be outstanding, at most [`crate::limits::BATCHES_IN_FLIGHT`].
     Persist {
-        /// Its number.
+        /// The ticket to confirm once the batch is durable.
         ticket: Ticket,
-        /// What.
+        /// The data to write.
         batch: Batch,
     },
-    /// Write an own snapshot to a file, beside the log's order, and answer
-    /// [`crate::Input::SnapshotSaved`]. Older snapshots may go once it is durable.
+    /// Write a local snapshot to a file, independently of log writes, and answer
+    /// [`crate::Input::SnapshotSaved`]. Older snapshots may be deleted once it is durable.
     SaveSnapshot(Snapshot),
-    /// The log up to and including this index is not needed any more.
+    /// Delete the log up to and including this index.
     Compact {
-        /// The last entry that may go.
+        /// The last entry that may be deleted.
         through: Index,
     },
     /// Apply a committed entry to the state machine.
@@ -88,7 +89,7 @@ pub enum Output {
         /// What it holds.
         kind: Applied,
     },
-    /// Replace the state machine by this image.
+    /// Replace the state machine's state with this snapshot.
     Restore {
         /// The last entry in it; the next to apply is one above.
         index: Index,
@@ -96,44 +97,44 @@ pub enum Output {
         term: Term,
         /// The membership at that index.
         membership: Membership,
-        /// The state machine's bytes; never without any.
+        /// The encoded state. It has at least one chunk.
         chunks: Arc<[Bytes]>,
     },
     /// Leader, term, role or membership changed.
     Status(Status),
-    /// Everything that was committed when the read was asked has been handed out with
-    /// [`Output::Apply`] before this.
+    /// A read may proceed: every entry committed before it started has been emitted as
+    /// [`Output::Apply`].
     ReadReady {
         /// The read.
         context: ReadId,
-        /// The index it was certain about.
+        /// The read index that the quorum confirmed.
         index: Index,
     },
-    /// The read found no leader in time.
+    /// The read timed out, or too many reads were pending.
     ReadFailed {
         /// The read.
         context: ReadId,
     },
-    /// Proposed bytes were not taken.
+    /// A proposal was dropped.
     ProposalDropped {
-        /// The bytes.
+        /// The proposed bytes.
         data: Bytes,
-        /// Why.
+        /// Why it was dropped.
         reason: DropReason,
     },
-    /// A change of the membership did not begin.
+    /// A membership change was refused.
     ChangeRefused {
-        /// Which.
+        /// The requested change.
         change: MembershipChange,
-        /// Why.
+        /// Why it was refused.
         reason: ChangeRefusal,
     },
-    /// An attempt to hand leadership over ended.
+    /// A leadership transfer has ended.
     TransferEnded(TransferOutcome),
-    /// Take an image of the state machine as applied so far and answer
-    /// [`crate::Input::SnapshotTaken`]: the log is long, or a peer needs one.
+    /// Take a snapshot of the applied state, and answer [`crate::Input::SnapshotTaken`]. The log is
+    /// long, or a peer needs a snapshot.
     WantSnapshot {
-        /// The image must cover this index at least; what has been applied always does.
+        /// The lowest index that the snapshot must cover. The applied state always does.
         at_least: Index,
     },
 }

@@ -1,9 +1,9 @@
-//! What waits for the disk: which of Raft's readies a ticket makes durable, and which messages may
-//! only be sent then.
+//! Tracks pending disk writes: which of Raft's readies each ticket makes durable, and which
+//! messages must wait for it.
 //!
-//! A follower's messages wait for everything before them. A leader's appends do not wait for its own
-//! disk, so that both sync at once, but they wait for the term and the vote that made it leader: a
-//! sole voter with learners leads before its vote is durable.
+//! A follower's messages wait for all earlier writes. A leader's appends do not wait for its own
+//! disk, so that it syncs in parallel with its followers. They do wait for its term and vote,
+//! because a sole voter with learners becomes leader before its vote is durable.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -35,19 +35,19 @@ pub(crate) struct Persistence {
     held: VecDeque<(Ticket, Message)>,
 }
 
-/// What became possible.
+/// The work that a completed write releases.
 #[derive(Debug, Default)]
 pub(crate) struct Durable {
     /// The latest ready that is durable.
     pub(crate) ready: Option<u64>,
     /// The latest snapshot among them.
     pub(crate) snapshot: Option<Snapshot>,
-    /// What may be sent.
+    /// The messages that may be sent.
     pub(crate) messages: Vec<Message>,
 }
 
 impl Persistence {
-    /// The next ticket; `votes` if it carries a new term or vote.
+    /// Issues the next ticket. `votes` is whether the write carries a new term or vote.
     pub(crate) fn issue(&mut self, now: Instant, votes: bool) -> Ticket {
         self.issued = Ticket(self.issued.0 + 1);
         self.open.push_back((self.issued, now));
@@ -57,8 +57,8 @@ impl Persistence {
         self.issued
     }
 
-    /// Notes a ready whose writes, if it has any, are in the latest ticket. Returns whether it is
-    /// durable at once.
+    /// Records a ready whose writes, if any, are in the latest ticket. Returns whether it is
+    /// already durable.
     pub(crate) fn note(&mut self, ready: u64, snapshot: Option<Snapshot>) -> bool {
         if self.issued == self.durable {
             assert!(snapshot.is_none(), "quorum: a snapshot without a ticket");
@@ -72,8 +72,8 @@ impl Persistence {
         false
     }
 
-    /// Returns the message if it may be sent at once, holds it if not. What is held beyond the bound
-    /// is dropped, and the error says so.
+    /// Returns the message if it may be sent immediately, and holds it otherwise. If too many are
+    /// held, it drops the message and returns an error.
     pub(crate) fn hold(&mut self, message: Message, leads: bool) -> Result<Option<Message>, ()> {
         let needed = if leads { self.vote } else { self.issued };
         if needed <= self.durable {
@@ -118,7 +118,7 @@ impl Persistence {
         usize::try_from(self.issued.0 - self.durable.0).expect("batches in flight are bounded")
     }
 
-    /// Whether the disk has not finished a batch for that long.
+    /// Whether the oldest pending batch has waited for at least `patience`.
     pub(crate) fn stalled(&self, now: Instant, patience: Duration) -> bool {
         let oldest = self.open.front();
         oldest.is_some_and(|(_, at)| now.since(*at) >= patience)

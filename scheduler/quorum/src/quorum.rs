@@ -1,8 +1,8 @@
-//! The machine: Raft, and all that keeps its traps closed.
+//! The quorum state machine: Raft, with guards for the preconditions of the `raft` crate.
 //!
-//! What lives here is the machine's state, its construction and its clock. What it does with inputs
-//! is in the modules below: `drive` (Raft's readies, the disk, what is applied), `receive` (peers),
-//! `change` (membership and leadership), `snapshots`. Nothing here decides what an entry means.
+//! This file holds the state and the clock. The submodules handle the inputs: `drive` (readies,
+//! disk writes and applies), `receive` (peer messages), `change` (membership and leadership) and
+//! `snapshots`. Entries are opaque to all of them.
 
 mod change;
 mod drive;
@@ -37,12 +37,12 @@ pub use start::StartError;
 
 /// One replica of the log.
 ///
-/// Invariants, beside Raft's own:
-/// - nothing that a peer may rely on leaves before the disk has what it rests on;
-/// - every index is handed out once, in order, with [`Output::Apply`] or covered by one
+/// Invariants, in addition to Raft's:
+/// - a message that a peer may rely on is sent only after the state behind it is durable;
+/// - every index is emitted once and in order, as [`Output::Apply`] or within an
 ///   [`Output::Restore`];
 /// - Raft never reads an entry that is not in memory, and never campaigns when it would have to;
-/// - a replica that left the membership does not lead.
+/// - a replica that was removed from the membership does not lead.
 pub struct Quorum {
     config: Config,
     raw: RawNode<Tail>,
@@ -51,10 +51,10 @@ pub struct Quorum {
     clock: ElectionClock,
     hint: Option<Hint>,
     outputs: VecDeque<Output>,
-    /// The last entry, and its term, that the caller has polled. Raft's own count is ahead of it by
-    /// what waits in `outputs`.
+    /// The index and term of the last entry that the caller has polled. Raft's applied index is
+    /// ahead by the entries in `outputs`.
     handed_out: (Index, Term),
-    /// Something was stepped since Raft was last asked what it wants.
+    /// Whether an input was stepped since Raft was last polled.
     dirty: bool,
     proposals: Vec<Bytes>,
     proposal_bytes: usize,
@@ -67,9 +67,9 @@ pub struct Quorum {
     receiving: Receiving,
     /// A received snapshot that Raft has taken and not yet asked to persist.
     installing: Option<Snapshot>,
-    /// The own snapshot that peers may be sent, and until when it is kept for them.
+    /// The local snapshot that can be sent to peers, and when it expires.
     cached_snapshot: Option<(Snapshot, Instant)>,
-    /// A snapshot was asked for and has not come.
+    /// Whether a requested snapshot is outstanding.
     snapshot_wanted: bool,
     /// The latest snapshot taken or installed.
     snapshot_index: u64,
@@ -78,7 +78,7 @@ pub struct Quorum {
     /// The memberships since the latest snapshot, each from its index on; never empty.
     memberships: Vec<(u64, Membership)>,
     transferring: bool,
-    /// When this leader last tried to hand over because of its disk.
+    /// When this leader last tried to transfer leadership because its disk was stalled or full.
     last_disk_transfer: Option<Instant>,
     /// When each peer last answered this leader.
     heard: BTreeMap<RaftId, Instant>,
@@ -109,7 +109,7 @@ fn role(state: StateRole) -> RaftRole {
 }
 
 impl Quorum {
-    /// Takes in what happened. Many may be stepped before the next poll.
+    /// Processes an input. Several may be stepped before the next poll.
     pub fn step(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
         self.dirty = true;
@@ -144,8 +144,8 @@ impl Quorum {
         self.set_election_timeout();
     }
 
-    /// How many bytes the next output brings to the state machine; `None` if it is neither an entry nor a
-    /// snapshot to restore. Applying them takes its time, so a caller may first do what it was given before.
+    /// The size in bytes of the next output, if it is an entry or a snapshot to restore. Applying a
+    /// large one is slow, so the caller may first finish its pending work.
     pub fn next_applied(&mut self) -> Option<usize> {
         self.fill();
         let next = self.outputs.front();
@@ -167,7 +167,7 @@ impl Quorum {
         }
     }
 
-    /// The next thing to do; call it until there is none.
+    /// Takes the next output. Call it until it returns `None`.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.fill();
         let output = self.outputs.pop_front();
@@ -185,8 +185,8 @@ impl Quorum {
         Some(self.next_tick.min(hint))
     }
 
-    /// At most one tick per step, so that a process that stood still does not believe to have heard
-    /// nothing for long when it has only not listened.
+    /// Ticks at most once per step, so that a process that was paused does not mistake the pause
+    /// for its peers' silence.
     fn tick(&mut self) {
         if self.now < self.next_tick {
             return;
@@ -215,8 +215,8 @@ impl Quorum {
         }
     }
 
-    /// A leader commits through the others while its own disk stands still, but applies nothing and
-    /// so answers nobody: one whose disk works does better.
+    /// Transfers leadership away from a stalled or full disk. Such a leader can still commit
+    /// through its followers, but applies nothing and so answers no request.
     fn transfer_for_disk(&mut self) {
         let lately = |at: Instant| self.now.since(at) < limits::DISK_STALLED;
         if self.is_leader()
@@ -228,8 +228,8 @@ impl Quorum {
         }
     }
 
-    /// Whether Raft can begin an election without reading what is not there: not while a received
-    /// snapshot is on its way to the disk, and a sole voter not before its whole log is durable.
+    /// Whether Raft can campaign without reading missing entries. It cannot while a received
+    /// snapshot is being written, and a sole voter cannot until its whole log is durable.
     fn may_campaign(&self) -> bool {
         let raft = &self.raw.raft;
         let installs = self.persistence.installs() || self.raw.snap().is_some();
@@ -237,7 +237,7 @@ impl Quorum {
         raft.promotable() && !installs && !(behind && raft.prs().is_singleton())
     }
 
-    /// Overwrites what Raft drew from ambient chance.
+    /// Replaces Raft's randomly drawn election timeout with the seeded one.
     fn set_election_timeout(&mut self) {
         let raft = &mut self.raw.raft;
         let timeout = self
@@ -259,7 +259,7 @@ impl Quorum {
         }
         self.hint = hint.again(self.now);
         if self.may_campaign() {
-            // The outcome is a change of state; there is no other failure.
+            // The outcome shows as a change of role, so the result is not needed.
             let _ = self.raw.campaign();
         }
     }
@@ -281,7 +281,7 @@ impl Quorum {
         }
     }
 
-    /// The place among the voters without the one that is gone.
+    /// This replica's position among the voters by id, not counting `gone`.
     fn rank(&self, gone: Option<RaftId>) -> u32 {
         let before = |id: &&RaftId| **id < self.config.id && Some(**id) != gone;
         let rank = self.status.membership.voters.iter().filter(before).count();
@@ -312,7 +312,7 @@ impl Quorum {
         }
     }
 
-    /// Why nobody may propose here at this moment.
+    /// Why this replica currently refuses all proposals, if it does.
     fn proposals_refused(&self) -> Option<DropReason> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
@@ -334,8 +334,8 @@ impl Quorum {
             .push_back(Output::ProposalDropped { data, reason });
     }
 
-    /// A leader is confirmed by a majority, of both halves in a joint change, at the moment at which
-    /// the last of them answered.
+    /// Updates `confirmed` to the latest time since which a majority has responded. A joint change
+    /// needs a majority of both halves.
     fn confirm_leader(&mut self) {
         let (id, now) = (self.config.id, self.now);
         let answered = |peer: &RaftId| match self.heard.get(peer) {
@@ -355,24 +355,24 @@ impl Quorum {
         self.confirmed = self.confirmed.max(at);
     }
 
-    /// Where it stands.
+    /// The replica's leader, term, role and membership.
     pub fn status(&self) -> &Status {
         &self.status
     }
 
-    /// Who leads, if known.
+    /// The current leader, if known.
     pub fn leader(&self) -> Option<RaftId> {
         let leader = self.raw.raft.leader_id;
         (leader != raft::INVALID_ID).then_some(RaftId(leader))
     }
 
-    /// Whether it leads.
+    /// Whether this replica is the leader.
     pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
-    /// Whether it leads and the caller has polled an entry of its term, so that the state machine here
-    /// holds all that was ever acknowledged.
+    /// Whether this replica leads and the caller has polled an entry of its term. The caller's
+    /// state then includes every acknowledged write.
     pub fn is_settled_leader(&self) -> bool {
         self.is_leader() && self.handed_out.1 == self.term()
     }
@@ -382,23 +382,23 @@ impl Quorum {
         self.raw.raft.has_pending_conf() || self.status.membership.is_joint()
     }
 
-    /// Who it is.
+    /// This replica's Raft id.
     pub fn id(&self) -> RaftId {
         self.config.id
     }
 
-    /// Its term.
+    /// The current term.
     pub fn term(&self) -> Term {
         Term(self.raw.raft.term)
     }
 
-    /// The last entry handed out for application: polled, not only waiting to be. An image of the
-    /// state machine that follows the outputs is always one of this index.
+    /// The last entry that the caller has polled. A caller that applies each output has its state
+    /// at this index.
     pub fn applied(&self) -> Index {
         self.handed_out.0
     }
 
-    /// The last entry that is or waits to be handed out.
+    /// The last entry that was polled or is queued in `outputs`.
     fn raft_applied(&self) -> u64 {
         self.raw.raft.raft_log.applied
     }
@@ -413,12 +413,13 @@ impl Quorum {
         Index(self.raw.raft.raft_log.last_index())
     }
 
-    /// When a leader last confirmed this replica: a follower heard from it, a leader from a majority.
+    /// When this replica last had proof of a leader: a follower heard from the leader, or the
+    /// leader from a majority.
     pub fn confirmed(&self) -> Option<Instant> {
         self.confirmed
     }
 
-    /// What a leader knows of the members; empty for others. Sorted by id.
+    /// The replication progress of each member, sorted by id. Empty unless this replica leads.
     pub fn progress(&self) -> Vec<PeerProgress> {
         if !self.is_leader() {
             return Vec::new();
@@ -446,7 +447,7 @@ impl Quorum {
                 .is_some_and(|at| self.now.since(*at) < self.config.election_timeout())
     }
 
-    /// Its counters.
+    /// The replica's counters.
     pub fn stats(&self) -> Stats {
         Stats {
             read_rounds: self.reads.rounds_begun(),

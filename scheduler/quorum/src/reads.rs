@@ -1,12 +1,13 @@
-//! Reads that are certain to see everything committed before them, by Raft's ReadIndex.
+//! Linearizable reads, by Raft's ReadIndex.
 //!
-//! Raft drops such a request silently without a leader or before the leader committed an entry of
-//! its term, and answers a repeated context with the older index. So many reads share one round with
-//! a context that is used once, a round that goes unanswered is asked again with a fresh one, and a
-//! read that finds no answer in time fails.
+//! Raft silently drops a request if there is no leader, or the leader has not committed an entry in
+//! its term. It answers a repeated context with the older index. Reads therefore share a round with
+//! a unique context, and an unanswered round is retried with a new one. A read fails at its
+//! deadline.
 //!
-//! The answer to a round is valid for every read that arrived before the round began, however late it comes. A round trip
-//! that is longer than the retry interval therefore delays reads, but does not fail them.
+//! The answer to a round is valid for every read that arrived before the round began, however late
+//! it comes. A round trip that is longer than the retry interval therefore delays reads, but does
+//! not fail them.
 
 use std::collections::VecDeque;
 
@@ -55,7 +56,7 @@ impl Reads {
         }
     }
 
-    /// Takes a read, unless there are too many.
+    /// Queues a read. Returns false if too many are pending.
     pub(crate) fn ask(&mut self, now: Instant, context: ReadId) -> bool {
         if self.count >= limits::READS_WAITING {
             return false;
@@ -109,7 +110,7 @@ impl Reads {
         }
     }
 
-    /// The leader is another: what was asked of the old one is asked again.
+    /// Queues the reads of all open rounds again, for example after a leader change.
     pub(crate) fn restart(&mut self) {
         for round in std::mem::take(&mut self.rounds).into_iter().rev() {
             for read in round.reads.into_iter().rev() {
@@ -118,7 +119,7 @@ impl Reads {
         }
     }
 
-    /// Asks stale rounds again and returns the reads whose time is over.
+    /// Retries stale rounds, and returns the reads that have timed out.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<ReadId> {
         let stale = |round: &Round| now.since(round.asked_at) >= limits::READ_RETRY;
         if self.rounds.iter().any(stale) {

@@ -1,4 +1,4 @@
-//! A snapshot on its way from the leader: its pieces, put together again within bounds.
+//! Reassembles a snapshot from the leader's pieces, within size limits.
 
 use bytes::{Bytes, BytesMut};
 use shoal_api::{Index, RaftId, Term};
@@ -24,25 +24,25 @@ struct Assembly {
     bytes: usize,
 }
 
-/// At most one snapshot is put together at a time: the latest that its leader began.
+/// Reassembles one snapshot at a time: the one that was started last.
 #[derive(Debug, Default)]
 pub(crate) struct Receiving {
     assembly: Option<Assembly>,
 }
 
-/// What a piece led to.
+/// The result of receiving a piece.
 #[derive(Debug)]
 pub(crate) enum Taken {
-    /// That many pieces are here without a gap.
+    /// The number of consecutive pieces received so far.
     Partly(u64),
-    /// All are.
+    /// The snapshot is complete.
     Whole(Snapshot),
-    /// It cannot be taken: impossible, too large, or without this replica.
+    /// The snapshot is invalid or too large, or its membership lacks this replica.
     Refused,
 }
 
 impl Receiving {
-    /// Takes in one piece; one that is repeated or comes too early changes nothing.
+    /// Adds a piece. A duplicate or out-of-order piece is ignored.
     pub(crate) fn take(&mut self, from: RaftId, own: RaftId, piece: &SnapshotPiece) -> Taken {
         let current = self.assembly.as_ref().is_some_and(|a| {
             (a.from, a.term, a.index, a.index_term, a.pieces)

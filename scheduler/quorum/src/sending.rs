@@ -1,5 +1,5 @@
-//! Snapshots on their way to peers: cut into pieces, a window of them unanswered, sent again from the
-//! first gap, given up after a while.
+//! Sends snapshots to peers in pieces, with a sliding window. A stalled transfer resends from the
+//! first unacknowledged piece, and eventually times out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,10 +31,10 @@ struct Transfer {
     resent: Instant,
 }
 
-/// How a peer's answer left its transfer.
+/// The state of a transfer after an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// It goes on, or there is none.
+    /// The transfer continues, or does not exist.
     Open,
     /// All pieces arrived.
     Complete,
@@ -71,7 +71,7 @@ fn cut(chunks: &Arc<[Bytes]>) -> Vec<Piece> {
 }
 
 impl Sending {
-    /// Begins to send; a transfer to the same peer is given up for it.
+    /// Starts a transfer, which replaces any other to the same peer.
     pub(crate) fn begin(&mut self, now: Instant, to: RaftId, snapshot: &Snapshot) {
         let transfer = Transfer {
             index: snapshot.index.0,
@@ -110,7 +110,7 @@ impl Sending {
         out
     }
 
-    /// A peer says how much arrived.
+    /// Handles a peer's acknowledgement.
     pub(crate) fn answered(&mut self, now: Instant, from: RaftId, a: &SnapshotReceived) -> Answer {
         let Some(transfer) = self.transfers.get_mut(&from) else {
             return Answer::Open;
@@ -136,7 +136,7 @@ impl Sending {
         Answer::Open
     }
 
-    /// Sends again what went unanswered, and returns the peers whose transfers have failed.
+    /// Schedules unacknowledged pieces for resending. Returns the peers whose transfers timed out.
     pub(crate) fn expire(&mut self, now: Instant) -> Vec<RaftId> {
         let mut failed = Vec::new();
         for (to, transfer) in &mut self.transfers {
@@ -153,7 +153,7 @@ impl Sending {
         failed
     }
 
-    /// Gives up a transfer; whether there was one.
+    /// Cancels a transfer. Returns whether there was one.
     pub(crate) fn cancel(&mut self, to: RaftId) -> bool {
         self.transfers.remove(&to).is_some()
     }

@@ -1,43 +1,43 @@
-//! How a quorum machine describes itself.
+//! The status and counters of a replica.
 
 use shoal_api::{Index, RaftId, Term};
 
 use crate::membership::Membership;
 
-/// What a replica does in its term.
+/// A replica's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RaftRole {
-    /// Follows, or waits for a leader; a learner always does.
+    /// Follows a leader or waits for one. A learner is always a follower.
     Follower,
-    /// Asks whether it would be elected.
+    /// Runs a pre-vote, to learn whether it could win an election.
     PreCandidate,
     /// Asks for votes.
     Candidate,
-    /// Leads.
+    /// Accepts proposals and replicates the log.
     Leader,
 }
 
-/// Where a replica stands; told again whenever it changes.
+/// A replica's status. It is emitted whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Who it is.
+    /// The replica's Raft id.
     pub id: RaftId,
-    /// Who leads in this term, if known.
+    /// The leader of this term, if known.
     pub leader: Option<RaftId>,
     /// The term.
     pub term: Term,
-    /// What it does in it.
+    /// The replica's role in this term.
     pub role: RaftRole,
     /// The membership as applied here.
     pub membership: Membership,
 }
 
-/// What a leader knows of a member.
+/// A member's replication progress, as the leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// Which member.
+    /// The member's Raft id.
     pub id: RaftId,
-    /// How much of the log it has for certain.
+    /// The last entry that the member is known to have.
     pub matched: Index,
     /// Whether it answered within the last election timeout.
     pub active: bool,
@@ -45,23 +45,22 @@ pub struct PeerProgress {
     pub snapshot: bool,
 }
 
-/// Counters, from the start of the machine.
+/// Counters since the replica started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Messages sent.
     pub sent: u64,
     /// Messages received and handed to Raft.
     pub received: u64,
-    /// Messages received and dropped, because they were for another, from a removed id, or not
-    /// possible.
+    /// Messages dropped because they were misaddressed, invalid or from a removed id.
     pub refused: u64,
     /// Messages not sent because too many waited for the disk.
     pub held_dropped: u64,
     /// Elections begun here.
     pub campaigns: u64,
-    /// Proposals taken.
+    /// Proposals accepted.
     pub proposed: u64,
-    /// Proposals returned.
+    /// Proposals dropped.
     pub dropped: u64,
     /// Entries handed out for application.
     pub applied: u64,

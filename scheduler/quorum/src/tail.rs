@@ -1,8 +1,8 @@
-//! The log as Raft reads it: the tail in memory, and the latest snapshot's description.
+//! Raft's `Storage`: the in-memory tail of the log, and the latest snapshot's metadata.
 //!
-//! Raft's reads are synchronous, and a campaign ends the process when one fails, so nothing here
-//! touches a disk. What deliberately does not live here: the snapshot's bytes (`sending.rs`) and what
-//! is durable (`persistence.rs`).
+//! Raft reads synchronously, and panics if a read fails during a campaign, so this module never
+//! touches the disk. `sending.rs` handles a snapshot's bytes, and `persistence.rs` tracks
+//! durability.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -94,7 +94,7 @@ impl Tail {
         self.hard_state = hard_state;
     }
 
-    /// Appends, after cutting off whatever stands at or after the first new entry.
+    /// Appends entries, after truncating the log at the first new index.
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else {
             return;
@@ -126,7 +126,7 @@ impl Tail {
         }
     }
 
-    /// Forgets everything: a received snapshot stands for it.
+    /// Discards all entries, because a received snapshot replaces them.
     pub(crate) fn install(&mut self, index: u64, term: u64) {
         assert!(
             index >= self.base_index,
@@ -178,7 +178,7 @@ impl Tail {
         self.sendable = sendable;
     }
 
-    /// Whether Raft asked for a snapshot in vain since the last call.
+    /// Whether Raft has asked for an unavailable snapshot since the last call.
     pub(crate) fn take_snapshot_missing(&self) -> bool {
         self.snapshot_missing.replace(false)
     }
@@ -252,7 +252,7 @@ impl Storage for Tail {
     }
 }
 
-/// What an entry costs in a message besides its data, about.
+/// The approximate size of an entry in a message, excluding its data.
 const ENTRY_OVERHEAD: u64 = 24;
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
-//! Translation between our frames and the `raft` crate's messages, and the refusal of what a peer
-//! must not say.
+//! Translates between Shoal's frames and the `raft` crate's messages, and rejects invalid messages.
 //!
-//! Raft ends the process on some messages that a correct peer never sends (a heartbeat that commits
-//! beyond the log, say). [`check`] drops them before they reach it.
+//! Raft panics on some messages that a correct peer never sends, such as a heartbeat that commits
+//! beyond the log. [`check`] drops them first.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -37,7 +36,7 @@ pub(crate) fn conf_state(membership: &Membership) -> ConfState {
     }
 }
 
-/// The membership that Raft arrived at, with those who left it remembered as removed.
+/// Converts Raft's configuration, and adds the members that it dropped to `removed`.
 pub(crate) fn membership(state: &ConfState, before: &Membership) -> Membership {
     let mut after = Membership {
         voters: sorted(&state.voters),
@@ -66,7 +65,7 @@ pub(crate) fn membership_frame(membership: &Membership) -> MembershipFrame {
     }
 }
 
-/// A membership from the wire, unless no quorum can have it.
+/// Decodes a membership. `None` if it is invalid.
 pub(crate) fn membership_from(frame: &MembershipFrame) -> Option<Membership> {
     let membership = Membership {
         voters: sorted(&frame.voters),
@@ -159,8 +158,8 @@ pub(crate) fn raft_entry(entry: &LogEntry) -> Entry {
     }
 }
 
-/// The frame of a message; none for what a node only says to itself, and for snapshots, which
-/// travel in pieces.
+/// Converts a Raft message to a frame. `None` for node-local messages, and for snapshots, which are
+/// sent in pieces.
 pub(crate) fn frame(mut message: RaftMessage) -> Option<RaftFrame> {
     let kind = match message.msg_type {
         MessageType::MsgAppend => FrameKind::Append,
@@ -206,7 +205,7 @@ pub(crate) fn frame(mut message: RaftMessage) -> Option<RaftFrame> {
     })
 }
 
-/// Raft's message of a frame; none when the kind is unknown.
+/// Converts a frame to a Raft message. `None` if its kind is unknown.
 pub(crate) fn message(from: RaftId, to: RaftId, frame: RaftFrame) -> Option<RaftMessage> {
     let msg_type = match FrameKind::try_from(frame.kind).ok()? {
         FrameKind::Unknown => return None,
@@ -250,7 +249,7 @@ pub(crate) fn message(from: RaftId, to: RaftId, frame: RaftFrame) -> Option<Raft
     })
 }
 
-/// Where the receiving log stands, for [`check`].
+/// The receiving replica's state, for [`check`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalState {
     pub(crate) term: u64,
@@ -259,7 +258,7 @@ pub(crate) struct LocalState {
     pub(crate) leads: bool,
 }
 
-/// Whether a correct peer can have sent this to a log that stands there.
+/// Whether a correct peer could have sent this message to a replica in this state.
 pub(crate) fn check(message: &RaftMessage, local_state: LocalState) -> bool {
     let numbers = [
         message.term,
@@ -299,7 +298,8 @@ pub(crate) fn check(message: &RaftMessage, local_state: LocalState) -> bool {
                     || (message.index <= local_state.last
                         && message.reject_hint <= local_state.last))
         }
-        // It has no term. A follower would pass it on as its own, and the answer would miss its asker.
+        // The request has no term. A follower would forward it as its own, and the response would
+        // not reach the original sender.
         MessageType::MsgReadIndex => {
             message.term == 0 && message.entries.len() == 1 && local_state.leads
         }
@@ -371,7 +371,7 @@ impl ChangeFrame {
     }
 }
 
-/// The change in a membership entry, for people.
+/// Describes the change in a membership entry for operators.
 pub(crate) fn change_text(data: &Bytes) -> Option<String> {
     let frame = ChangeFrame::decode(data.clone()).ok()?;
     if frame.changes.is_empty() {
@@ -390,7 +390,7 @@ pub(crate) fn change_text(data: &Bytes) -> Option<String> {
     Some(all.join(", "))
 }
 
-/// The change in a membership entry; none when its bytes are not one, which all replicas see alike.
+/// Decodes a membership entry. If it is invalid, every replica gets `None`.
 pub(crate) fn change_from(data: &Bytes) -> Option<ConfChangeV2> {
     let frame = ChangeFrame::decode(data.clone()).ok()?;
     let mut change = ConfChangeV2::default();

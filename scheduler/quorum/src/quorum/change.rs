@@ -1,4 +1,4 @@
-//! Changes of the membership, one at a time, and of who leads.
+//! Membership changes, one at a time, and leadership transfers.
 
 use raft::StateRole;
 use raft::eraftpb::{ConfChangeTransition, ConfChangeType, ConfChangeV2, Entry};
@@ -11,7 +11,7 @@ use crate::output::{Applied, Output, TransferOutcome};
 use crate::wire::{self, change_single};
 
 impl Quorum {
-    /// Begins a change if nothing speaks against it.
+    /// Validates a change and proposes it.
     pub(super) fn begin_change(&mut self, change: MembershipChange) -> Result<(), ChangeRefusal> {
         self.may_change()?;
         let membership = self.memberships.last().expect("there is always one");
@@ -69,7 +69,7 @@ impl Quorum {
             return Err(ChangeRefusal::TermTooYoung);
         }
         let (_, membership) = self.memberships.last().expect("there is always one");
-        // The list of memberships shrinks with the next snapshot, which is wanted by then.
+        // At this limit a snapshot has been requested, which shortens the list.
         let many = self.memberships.len() >= limits::MEMBERSHIPS;
         if raft.has_pending_conf() || membership.is_joint() || many || self.disk_full {
             return Err(ChangeRefusal::Busy);
@@ -93,8 +93,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// Whether a voter can go: it is not the leader, and a majority of those left answers. A leader
-    /// that shall go begins to hand over.
+    /// Checks that a voter can be removed: a majority of the remaining voters must be reachable. If
+    /// it is the leader, this starts a leadership transfer and refuses.
     fn may_remove(
         &mut self,
         membership: &Membership,
@@ -115,7 +115,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// A joint change is left as soon as it may be, by whoever leads then.
+    /// Makes the current leader leave a joint configuration as soon as possible.
     pub(super) fn leave_joint(&mut self) {
         let raft = &self.raw.raft;
         let (_, membership) = self.memberships.last().expect("there is always one");
@@ -131,8 +131,7 @@ impl Quorum {
         }
     }
 
-    /// Applies a committed change. What is not one, or not possible any more, changes nothing, on
-    /// all replicas alike.
+    /// Applies a committed change. An undecodable or invalid one is a no-op on every replica.
     pub(super) fn apply_change(&mut self, entry: &Entry) -> Applied {
         let Some(change) = wire::change_from(&entry.data) else {
             return Applied::Empty;
@@ -155,8 +154,8 @@ impl Quorum {
         Applied::Membership(after)
     }
 
-    /// A leader that was elected while its removal was under way leads no more once it applies it:
-    /// Raft would end the process at its next commit.
+    /// Steps down if this leader has applied its own removal. It can be elected while the removal
+    /// is in flight, and Raft would panic at its next commit.
     pub(super) fn step_down_if_removed(&mut self) {
         let (_, membership) = self.memberships.last().expect("there is always one");
         if self.is_leader() && !membership.votes(self.config.id) {
@@ -182,7 +181,7 @@ impl Quorum {
         self.outputs.push_back(Output::TransferEnded(outcome));
     }
 
-    /// The voter that has most of the log, of those that answer.
+    /// The reachable voter with the longest log. With `to`, only that voter qualifies.
     pub(super) fn successor(&self, to: Option<RaftId>) -> Option<RaftId> {
         let matched = |id: &RaftId| self.raw.raft.prs().get(id.0).map_or(0, |p| p.matched);
         let (_, membership) = self.memberships.last().expect("there is always one");

@@ -1,6 +1,6 @@
-//! What Raft wants done: its readies become persists, sends and applies; the disk's answers go back.
+//! Turns Raft's readies into persist, send and apply outputs, and reports completed writes to Raft.
 //!
-//! The order in which Raft must be told things is kept here and nowhere else.
+//! Only this module knows the order in which Raft requires these calls.
 
 use raft::eraftpb::{Entry, EntryType, Message as RaftMessage, MessageType};
 use raft::{Ready, StateRole};
@@ -114,7 +114,8 @@ impl Quorum {
         self.apply(committed);
     }
 
-    /// Puts a ready's writes in memory and asks the disk for them; returns the snapshot among them.
+    /// Adds a ready's writes to the in-memory log and emits `Persist`. Returns its snapshot, if
+    /// any.
     fn persist(&mut self, ready: &mut Ready) -> Option<Snapshot> {
         if !ready.must_sync() {
             if let Some(state) = ready.hs() {
@@ -178,7 +179,7 @@ impl Quorum {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Hands out committed entries. They are durable: Raft holds back those that are not.
+    /// Emits committed entries. Raft releases only those that are durable locally.
     fn apply(&mut self, entries: Vec<Entry>) {
         let Some(last) = entries.last().map(|entry| entry.index) else {
             return;
@@ -212,7 +213,8 @@ impl Quorum {
         }
     }
 
-    /// Tells of a change of leader, term, role or membership, and does what follows from it.
+    /// Reports a change of leader, term, role or membership, and resets the state that depends on
+    /// it.
     fn note_status(&mut self) {
         let raft = &self.raw.raft;
         let (_, membership) = self.memberships.last().expect("there is always one");

@@ -1,7 +1,7 @@
-//! What an operator forces on the log of a stopped replica: to go on alone, without a majority.
+//! Forced recovery: makes a stopped replica the only voter, after a majority is lost.
 //!
-//! Nothing here is written: the batch that makes it so is given to the caller. Appended whole, it is
-//! the one step that forces; the log before it stays as it was.
+//! This module writes nothing, and returns a batch for the caller to append. That one atomic append
+//! performs the recovery, and leaves the earlier log unchanged.
 
 use std::collections::BTreeMap;
 
@@ -17,33 +17,33 @@ use crate::entry::{Batch, EntryKind, HardState, LogEntry, Recovered, RecoveryErr
 use crate::membership::Membership;
 use crate::wire::{self, ChangeFrame};
 
-/// What a stopped replica's disk says of the quorum.
+/// The quorum's state according to a stopped replica's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survey {
-    /// The membership once everything in the log is taken for committed.
+    /// The membership if the whole log is treated as committed.
     pub membership: Membership,
     /// The last entry in the log, or that of the snapshot.
     pub last: Index,
     /// The latest term that the replica saw.
     pub term: Term,
-    /// How far the replica knew the log to be committed; at most `last`.
+    /// The replica's commit index, at most `last`.
     pub committed: Index,
 }
 
 impl Recovered {
-    /// Looks at the log of the stopped replica `id`.
+    /// Summarises the log of the stopped replica `id`.
     ///
     /// # Errors
-    /// It cannot be continued.
+    /// The log is inconsistent.
     pub fn survey(&self, id: RaftId) -> Result<Survey, StartError> {
         Ok(Replayed::of(self.clone(), id)?.survey)
     }
 
-    /// The batch that makes `id` the only voter: everything in the log is taken for committed, all
-    /// others are removed for ever, and the command, the bytes of an entry, follows in a term of its own.
+    /// Builds the batch that makes `id` the only voter. It commits the whole log, removes all other
+    /// members permanently, and appends `command` as an entry in a new term.
     ///
     /// # Errors
-    /// The log cannot be continued.
+    /// The log is inconsistent.
     pub fn force_alone(&self, id: RaftId, command: Bytes) -> Result<Batch, StartError> {
         let mut replayed = Replayed::of(self.clone(), id)?;
         let term = replayed.survey.term.next();
@@ -105,7 +105,7 @@ impl Recovered {
     }
 }
 
-/// A log with its changes of the membership applied to Raft's own bookkeeping.
+/// A Raft node to which all membership changes of a log have been applied.
 struct Replayed {
     raw: RawNode<crate::tail::Tail>,
     survey: Survey,
@@ -142,7 +142,7 @@ impl Replayed {
         Ok(replayed)
     }
 
-    /// Applies a change as every replica does: what is not possible changes nothing.
+    /// Applies a change as a running replica does: an invalid one is a no-op.
     fn change(&mut self, data: &Bytes) {
         let Some(change) = wire::change_from(data) else {
             return;
@@ -183,7 +183,7 @@ mod tests {
         }
     }
 
-    /// Starts a replica from a log and its forced end, and says what it applied and who it became.
+    /// Forces a recovery and starts the replica. Returns the applied data and the final membership.
     fn start(mut recovered: Recovered, id: RaftId) -> (Vec<Bytes>, Membership) {
         let batch = recovered
             .force_alone(id, Bytes::from_static(b"forced"))

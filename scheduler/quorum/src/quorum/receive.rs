@@ -1,4 +1,4 @@
-//! What peers say: checked, translated, and handed to Raft.
+//! Validates and translates messages from peers, and passes them to Raft.
 
 use raft::StateRole;
 use raft::eraftpb::{Message as RaftMessage, MessageType};
@@ -44,9 +44,9 @@ impl Quorum {
         let Some(message) = wire::message(from, self.config.id, frame) else {
             return false;
         };
-        // Raft must not be told to campaign when it could not read its own log.
+        // Raft must not campaign while it cannot read its own log.
         let untimely = message.msg_type == MessageType::MsgTimeoutNow && !self.may_campaign();
-        // While the disk stands still, answers pile up: what is not received is only late.
+        // Responses pile up while the disk is stalled. Dropping a message is safe: peers resend.
         let stalled = self.persistence.in_flight() >= limits::BATCHES_IN_FLIGHT
             && self.raw.raft.msgs.len() >= limits::MESSAGES_HELD;
         if untimely || stalled || !wire::check(&message, self.local_state()) {
@@ -60,7 +60,8 @@ impl Quorum {
         taken
     }
 
-    /// Lets Raft take a message, and holds back own attempts while a vote given may lead somewhere.
+    /// Steps Raft with a message. If the term or vote changes, postpones this replica's early
+    /// election attempts.
     pub(super) fn step_raft(&mut self, message: RaftMessage) -> bool {
         let before = (self.raw.raft.term, self.raw.raft.vote);
         let taken = self.raw.step(message).is_ok();
@@ -70,7 +71,7 @@ impl Quorum {
         taken
     }
 
-    /// Notes what a message says about who is alive.
+    /// Records a message as proof that the leader or a follower is alive.
     fn confirm(&mut self, from: RaftId, kind: MessageType) {
         let from_leader = kind == MessageType::MsgAppend || kind == MessageType::MsgHeartbeat;
         let answer =

@@ -28,7 +28,7 @@ impl Quorum {
         &at.expect("the first is as old as the snapshot").1
     }
 
-    /// Asks for an image when the log is long or a peer needs one that is not there.
+    /// Requests a snapshot if the log is long, or if a peer needs one and none is cached.
     pub(super) fn want_snapshot(&mut self) {
         let missing = self.raw.store().take_snapshot_missing();
         let tail = self.raw.store();
@@ -46,8 +46,8 @@ impl Quorum {
         self.outputs.push_back(Output::WantSnapshot { at_least });
     }
 
-    /// An image may be taken unasked. One older than the latest is of no use; one as old serves peers
-    /// again.
+    /// Accepts a snapshot, even an unrequested one. One older than the latest is ignored. One at
+    /// the same index is cached for peers again.
     pub(super) fn snapshot_taken(&mut self, index: Index, chunks: Arc<[Bytes]>) {
         assert!(
             index <= self.applied(),
@@ -85,7 +85,7 @@ impl Quorum {
         self.cached_snapshot = Some((snapshot, self.now + limits::SNAPSHOT_KEPT));
     }
 
-    /// The log before a durable snapshot may go, but for a few entries that slow peers may need.
+    /// Compacts the log before a durable snapshot, except for a few entries for lagging peers.
     pub(super) fn snapshot_was_saved(&mut self, index: Index) {
         if index.0 <= self.snapshot_saved {
             return;
@@ -107,7 +107,7 @@ impl Quorum {
         }
     }
 
-    /// Begins to send the image. Raft waits for a report, which therefore always comes.
+    /// Starts to send the cached snapshot. Raft waits for the outcome, so every path reports one.
     pub(super) fn send_snapshot(&mut self, to: RaftId, message: &RaftMessage) {
         let index = message.get_snapshot().get_metadata().index;
         match &mut self.cached_snapshot {
@@ -184,7 +184,7 @@ impl Quorum {
             }
         };
         if known && piece.sequence == 0 {
-            // Raft answers what it has already with how far it is.
+            // For a snapshot that it already has, Raft responds with its commit index.
             self.step_snapshot(
                 from,
                 piece.term,
@@ -203,7 +203,7 @@ impl Quorum {
         !refused
     }
 
-    /// Lets Raft take a whole snapshot. It drops silently what does not fit it.
+    /// Passes a complete snapshot to Raft, which silently ignores one that it cannot use.
     fn install(&mut self, from: RaftId, term: u64, snapshot: Snapshot) {
         let (index, index_term) = (snapshot.index.0, snapshot.term.0);
         let membership = snapshot.membership.clone();

@@ -1,4 +1,4 @@
-//! How a machine begins: what the disk held is checked, and Raft is made to continue from it.
+//! Starts a replica: validates the recovered state and initialises Raft from it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,24 +22,24 @@ use crate::status::{RaftRole, Stats, Status};
 use crate::tail::Tail;
 use crate::wire;
 
-/// Why a machine was not made.
+/// Why a replica cannot start.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StartError {
-    /// The configuration is not possible.
+    /// The configuration is invalid.
     #[error("quorum configuration: {0}")]
     Config(#[from] ConfigError),
-    /// The disk holds no log that can be continued.
+    /// The recovered log is inconsistent.
     #[error("quorum log: {0}")]
     Recovery(#[from] RecoveryError),
 }
 
-/// A log that can be continued.
+/// A recovered log that has passed validation.
 pub(super) struct ValidLog {
     pub(super) tail: Tail,
     pub(super) membership: Membership,
     snapshot: Option<Snapshot>,
     pub(super) snapshot_index: u64,
-    /// It holds nothing but its own founding.
+    /// Whether it holds only the initial state of a bootstrap.
     fresh: bool,
     pub(super) term: Term,
 }
@@ -64,9 +64,9 @@ fn check_order(entries: &[LogEntry]) -> Result<(), RecoveryError> {
     Ok(())
 }
 
-/// Joins snapshot and log. A crash between writing a received snapshot and voiding the log that it
-/// replaces leaves entries that the snapshot contradicts or overtakes: they are dropped here, since
-/// nobody was told that they exist.
+/// Combines the snapshot and the log. A crash while installing a received snapshot can leave
+/// entries that it contradicts or supersedes. They are dropped here, which is safe because they
+/// were never acknowledged.
 pub(super) fn join(recovered: Recovered) -> Result<ValidLog, RecoveryError> {
     let Recovered {
         mut hard_state,
@@ -139,9 +139,9 @@ pub(super) fn raft_config(config: &Config, applied: u64) -> raft::Config {
         check_quorum: true,
         pre_vote: true,
         read_only_option: ReadOnlyOption::Safe,
-        // It would make one message of all that a peer lacks, which no frame holds.
+        // Batching would put all entries that a peer lacks into one oversized message.
         batch_append: false,
-        // Raft drops what would exceed this; the machine refuses earlier, and tells.
+        // Raft drops proposals beyond this. `propose` refuses earlier, and reports it.
         max_uncommitted_size: 2 * limits::UNCOMMITTED_BYTES as u64,
         max_committed_size_per_ready: limits::APPLY_BYTES as u64,
         ..raft::Config::default()
@@ -149,10 +149,10 @@ pub(super) fn raft_config(config: &Config, applied: u64) -> raft::Config {
 }
 
 impl Quorum {
-    /// A replica that continues from what its disk holds.
+    /// Creates a replica from its recovered state.
     ///
     /// # Errors
-    /// [`StartError`] when the configuration or the recovered state is not possible.
+    /// [`StartError`] if the configuration or the recovered state is invalid.
     pub fn new(config: Config, now: Instant, recovered: Recovered) -> Result<Quorum, StartError> {
         config.check()?;
         let valid = join(recovered)?;
@@ -210,7 +210,8 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Hands an image to the state machine; the empty one of a founding is what it starts from.
+    /// Emits `Restore`. The empty snapshot of a bootstrap needs none, because it is the initial
+    /// state.
     pub(super) fn restore_state(&mut self, snapshot: Snapshot) {
         if snapshot.chunks.is_empty() {
             self.handed_out = (snapshot.index, snapshot.term);

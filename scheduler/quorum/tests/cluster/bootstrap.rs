@@ -1,4 +1,4 @@
-//! The founding: one quorum or none, whatever is lost, whoever crashes.
+//! Bootstrap creates at most one cluster, despite message loss and crashes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ struct Founder {
     reports: Vec<Waiting>,
 }
 
-/// Founders with a lossy network and disks that a crash may beat.
+/// Candidates on a lossy network, whose pending writes a crash may lose.
 #[derive(Debug)]
 struct World {
     now: Instant,
@@ -238,8 +238,8 @@ fn a_candidate_joins_an_existing_cluster() {
     assert_eq!(world.founded(), []);
 }
 
-/// Losses, crashes and views that differ: never two clusters, never a set without all promises, and
-/// one cluster in the end when the three are left alone.
+/// Under loss, crashes and differing views there are never two clusters, nor one without all
+/// promises. Once the faults stop, there is exactly one.
 #[test]
 fn there_is_one_quorum_or_none() {
     for seed in 0..400 {

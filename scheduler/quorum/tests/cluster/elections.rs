@@ -1,4 +1,4 @@
-//! Elections: one leader a term, soon, and by one seed in one way.
+//! Elections are fast, deterministic for a seed, and yield one leader per term.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ fn a_broken_stream_elects_long_before_the_timeout() {
     assert!(times[19] < Duration::from_millis(200), "{times:?}");
 }
 
-/// Whoever notices later, and however much, two that ask for votes at once do not wait for the timeout.
+/// A split vote is retried before the election timeout, whichever follower notices the crash first
+/// and by whatever margin.
 #[test]
 fn a_split_vote_is_soon_repeated() {
     let mut worst = Duration::ZERO;

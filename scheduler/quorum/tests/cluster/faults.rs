@@ -1,4 +1,4 @@
-//! What is acknowledged stays, through loss, crashes, partitions and stalled disks.
+//! Acknowledged entries survive message loss, crashes, partitions and stalled disks.
 
 use std::time::Duration;
 
@@ -117,8 +117,8 @@ fn a_sole_voter_survives_crashes() {
     }
 }
 
-/// Chaos for a while, then peace: everything that was applied anywhere is everywhere, in one order.
-/// Returns how much was applied and how many reads were answered.
+/// Injects faults and then heals the cluster. All replicas must apply the same entries in the same
+/// order. Returns the highest applied index and the number of answered reads.
 fn storm(seed: u64, size: u64) -> (u64, u64) {
     let mut cluster = Cluster::founded(seed, size);
     cluster.network = LOSSY;
@@ -166,7 +166,7 @@ fn storm(seed: u64, size: u64) -> (u64, u64) {
     (cluster.highest(), cluster.answered)
 }
 
-/// Storms of all seeds; they must not be so bad that nothing ever happens.
+/// Runs a storm for each seed, and checks that the cluster still made progress.
 fn storms(seeds: std::ops::Range<u64>, size: u64) {
     let count = seeds.end - seeds.start;
     let runs: Vec<(u64, u64)> = seeds.map(|seed| storm(seed, size)).collect();

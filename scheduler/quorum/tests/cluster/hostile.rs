@@ -1,4 +1,4 @@
-//! Whatever a peer sends, a replica goes on: damaged, repeated and reordered messages end no process.
+//! A replica never panics on damaged, duplicated or reordered messages.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ fn damaged_messages_end_no_process() {
         let tape = &tapes[rng.below(2) as usize];
         let mut at = 0;
         for _ in 0..400 {
-            // Mostly along the tape, so that what comes is nearly right.
+            // Mostly follow the recorded order, so that the messages are nearly valid.
             at = if rng.chance(100) {
                 rng.below(tape.len() as u64) as usize
             } else {

@@ -1,6 +1,7 @@
-//! Several replicas in memory: a lossy network, slow disks, crashes that lose what was not durable.
+//! Tests several in-memory replicas with a lossy network, slow disks, and crashes that lose
+//! unsynced writes.
 //!
-//! Each module below holds one promise and the runs that test it.
+//! Each test module covers one guarantee.
 
 mod bootstrap;
 mod elections;

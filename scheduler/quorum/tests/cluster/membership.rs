@@ -1,5 +1,5 @@
-//! Membership: a wiped master comes back in place of its old self, removed ids never return, and
-//! storms change nothing about agreement.
+//! Membership changes: a wiped master replaces its old id, removed ids never return, and replicas
+//! agree under faults.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn change(cluster: &mut Cluster, change: MembershipChange) -> Option<ChangeRefus
     })
 }
 
-/// Asks until it is begun.
+/// Retries a change until the leader accepts it.
 fn insist(cluster: &mut Cluster, wanted: MembershipChange) {
     for _ in 0..200 {
         match change(cluster, wanted) {
@@ -101,7 +101,7 @@ fn a_leader_hands_over_before_it_goes() {
     assert_eq!(cluster.membership(leader).voters.len(), 2);
 }
 
-/// Raft ends the process when a leader commits without being a member.
+/// Raft panics when a leader commits without being a member.
 #[test]
 fn a_leader_elected_during_its_removal_steps_down() {
     let mut elected = 0;
@@ -111,7 +111,7 @@ fn a_leader_elected_during_its_removal_steps_down() {
         cluster.run(Duration::from_secs(1));
         let (goes, stays) = ((leader + 1) % 3, (leader + 2) % 3);
         let id = cluster.replicas[goes].id;
-        // The removal reaches the one that goes, and is not committed when the leader dies.
+        // The removal reaches the removed voter, and is uncommitted when the leader dies.
         cluster.replicas[leader].disk_stalls = true;
         cluster.replicas[stays].disk_stalls = true;
         cluster.step(leader, Input::Change(MembershipChange::Remove { id }));
@@ -187,7 +187,7 @@ fn one_grows_to_three() {
     });
 }
 
-/// Masters are wiped one after another in bad weather, with crashes in between.
+/// Masters are wiped one after another on a lossy network, with crashes in between.
 #[test]
 fn replacements_in_a_storm_keep_agreement() {
     for seed in 0..shoal_testkit::scaled(4, 15) {

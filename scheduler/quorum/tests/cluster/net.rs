@@ -1,4 +1,4 @@
-//! The cluster: one queue of events, one seed, and the checks that hold at every moment.
+//! The simulated cluster: an event queue, a seeded RNG, and invariant checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use shoal_quorum::{
 
 use crate::replica::{Replica, State, Write};
 
-/// How bad the network is, per mille.
+/// The rates of network faults, per mille.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkFaults {
     pub lost: u16,
@@ -30,7 +30,7 @@ pub const LOSSY: NetworkFaults = NetworkFaults {
     slow: 50,
 };
 
-/// What was once applied at an index, and what the state was after it.
+/// The entry that was first applied at an index, and the state after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Fact {
     term: Term,
@@ -61,7 +61,7 @@ pub struct Cluster {
     pub dropped: u64,
     pub outcomes: Vec<Output>,
     pub trace: u64,
-    /// Every message as it travelled, if wanted.
+    /// A recording of all sent messages, if enabled.
     pub tape: Option<Vec<(RaftId, RaftId, Bytes)>>,
 }
 
@@ -95,7 +95,7 @@ impl Cluster {
         cluster
     }
 
-    /// Adds a replica and starts it; returns its place.
+    /// Adds a replica and starts it. Returns its index.
     pub fn add(&mut self, id: u64, durable: Recovered) -> usize {
         self.replicas.push(Replica::new(id, durable));
         let at = self.replicas.len() - 1;
@@ -109,7 +109,7 @@ impl Cluster {
         self.poll(at);
     }
 
-    /// Kills a replica; the others notice their broken streams, or not.
+    /// Kills a replica. If `noticed`, the others see their connections to it break.
     pub fn crash(&mut self, at: usize, noticed: bool) {
         self.replicas[at].crash(&mut self.rng);
         let peer = self.replicas[at].id;
@@ -232,7 +232,7 @@ impl Cluster {
         }
     }
 
-    /// All replicas apply the same at the same index, for ever.
+    /// Checks that all replicas apply the same entry at the same index.
     fn applied(&mut self, at: usize, index: Index, term: Term, kind: Applied) {
         let data = match kind {
             Applied::Data(data) => data,
@@ -268,7 +268,7 @@ impl Cluster {
             if self.rng.chance(self.network.slow) {
                 delay *= 200;
             }
-            // A stream keeps the order; foul weather stands for streams that break and come back.
+            // A connection preserves order. Reordering on a slow network models reconnects.
             let mut at = self.now + delay;
             if self.network.slow == 0 {
                 let last = self.arrivals.entry((from, to)).or_insert(at);
@@ -298,7 +298,7 @@ impl Cluster {
         next
     }
 
-    /// Everything that is due at the next moment.
+    /// Advances the clock to the next event, and runs everything that is due.
     fn advance(&mut self) {
         self.now = self.now.max(self.next_event());
         while let Some(flight) = self.flights.first_entry().filter(|f| f.key().0 <= self.now) {
@@ -330,7 +330,7 @@ impl Cluster {
         self.now = end;
     }
 
-    /// Runs until something holds.
+    /// Runs until a condition holds, and returns the elapsed time.
     pub fn until(&mut self, limit: Duration, mut holds: impl FnMut(&Cluster) -> bool) -> Duration {
         let start = self.now;
         while !holds(self) {
@@ -359,7 +359,7 @@ impl Cluster {
         text
     }
 
-    /// The place of the leader of the highest term that is ready to serve.
+    /// The index of the settled leader with the highest term.
     pub fn leader(&self) -> Option<usize> {
         let leads = |at: &usize| {
             let quorum = self.replicas[*at].quorum.as_ref();
@@ -394,7 +394,7 @@ impl Cluster {
         self.facts.keys().next_back().copied().unwrap_or(1)
     }
 
-    /// Whether all that run have applied the same, and nothing is left to do.
+    /// Whether all running replicas have applied the highest known index.
     pub fn agrees(&self) -> bool {
         let highest = self.highest();
         let mut running = self.replicas.iter().filter(|r| r.quorum.is_some());

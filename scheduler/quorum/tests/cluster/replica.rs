@@ -51,7 +51,7 @@ impl Disk {
     }
 }
 
-/// Work that the disk has taken and not finished.
+/// A write that the disk has accepted and not finished.
 #[derive(Debug)]
 pub enum Write {
     Persist(Ticket, Batch),
@@ -93,7 +93,7 @@ impl State {
     }
 }
 
-/// A replica that runs, or does not.
+/// A running or crashed replica.
 #[derive(Debug)]
 pub struct Replica {
     pub id: RaftId,

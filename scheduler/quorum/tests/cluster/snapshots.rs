@@ -1,4 +1,4 @@
-//! Snapshots: the log stays short, and who lacks too much of it gets an image.
+//! Snapshots keep the log short, and bring lagging replicas up to date.
 
 use std::time::Duration;
 
