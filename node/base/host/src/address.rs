@@ -10,7 +10,7 @@ pub const FLOATING_LABEL: &str = ":shoal";
 /// Reads `HOST:PORT`, `1.2.3.4:PORT` or `[v6]:PORT`.
 ///
 /// # Errors
-/// A text that says what is wrong.
+/// The address is invalid. The message says why.
 pub fn parse_host_port(text: &str) -> Result<HostPort, String> {
     if let Some((scheme, _)) = text.split_once("://") {
         return Err(format!(

@@ -1,7 +1,8 @@
-//! How many bytes of messages between frameworks and executors may wait for one reader.
+//! Limits the bytes of framework and executor messages that are queued for one reader.
 //!
-//! Such a message may be of megabytes and may get lost, while the queues that it goes through count what they
-//! hold by number. So it takes its room along, and gives it back once the last of it is dropped.
+//! Such a message can be megabytes long and may be dropped, but the queues on its way count only
+//! items. Each message therefore carries a permit for its size, which is released when its last
+//! clone is dropped.
 
 use std::sync::Arc;
 
@@ -10,14 +11,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits;
 
-/// Bytes that count as one.
+/// The bytes per semaphore permit.
 const UNIT: usize = 1024;
 
-/// The room of one reader.
+/// The byte budget of one reader.
 #[derive(Clone, Debug)]
 pub struct Backlog(Arc<Semaphore>);
 
-/// Bytes that take room.
+/// A message's bytes with their permit.
 struct Held {
     data: Bytes,
     _room: OwnedSemaphorePermit,
@@ -36,7 +37,8 @@ impl Default for Backlog {
 }
 
 impl Backlog {
-    /// The same bytes, which take room until they are dropped; nothing if there is none, and the message is lost.
+    /// Charges the bytes to the budget until they are dropped. Returns `None`, and drops the
+    /// message, if the budget is exhausted.
     pub fn hold(&self, data: Bytes) -> Option<Bytes> {
         let units = u32::try_from(data.len() / UNIT + 1).ok()?;
         let room = Arc::clone(&self.0).try_acquire_many_owned(units).ok()?;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Notify;
 
-/// Says that nobody wants the files any more.
+/// A shared flag that cancels work. Clones refer to the same flag.
 #[derive(Clone, Debug, Default)]
 pub struct Cancel(Arc<Causes>);
 
@@ -30,7 +30,7 @@ impl fmt::Display for Cancelled {
 impl std::error::Error for Cancelled {}
 
 impl Cancel {
-    /// From here on every read fails.
+    /// Sets the flag, which interrupts the work.
     pub fn cancel(&self) {
         self.0.unwanted.store(true, Ordering::Release);
         self.0.changed.notify_waiters();
@@ -52,18 +52,19 @@ impl Cancel {
         }
     }
 
-    /// The same, as somebody else begins anew: that it fails is no fault of its task.
+    /// Cancels the work because a new attempt replaces it. Its failure is then not the task's
+    /// fault.
     pub fn supersede(&self) {
         self.0.superseded.store(true, Ordering::Relaxed);
         self.cancel();
     }
 
-    /// Whether somebody else does.
+    /// Whether a new attempt has replaced the work.
     pub fn is_superseded(&self) -> bool {
         self.0.superseded.load(Ordering::Relaxed)
     }
 
-    /// Whether nobody wants them.
+    /// Whether the flag is set.
     pub fn is_cancelled(&self) -> bool {
         self.0.unwanted.load(Ordering::Acquire)
     }

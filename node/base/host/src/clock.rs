@@ -1,11 +1,11 @@
-//! The clocks of the machines: a monotonic one that counts sleep, and the calendar.
+//! The clocks for state machines: a monotonic clock that includes suspend, and the wall clock.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use shoal_api::{Instant, Timestamp};
 
-/// The monotonic time, since the kernel's start.
+/// The monotonic time since boot.
 #[cfg(target_os = "linux")]
 pub fn now() -> Instant {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
@@ -21,7 +21,7 @@ pub fn now() -> Instant {
     Instant::from_nanos(ORIGIN.elapsed().as_nanos() as u64)
 }
 
-/// The calendar time; it may jump.
+/// The wall-clock time, which may jump.
 pub fn calendar() -> Timestamp {
     let nanos = match SystemTime::now().duration_since(UNIX_EPOCH) {
         Ok(since) => i64::try_from(since.as_nanos()).unwrap_or(i64::MAX),

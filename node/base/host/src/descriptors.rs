@@ -1,7 +1,7 @@
-//! How many files and sockets this process may have open.
+//! The limit on this process's open file descriptors.
 //!
-//! Systems start a process with a soft limit that is far below what they allow, for programs that
-//! cannot count beyond 1024. Tasks may be such programs: what is raised here is not passed on.
+//! The default soft limit is far below the hard one, because some programs cannot handle
+//! descriptors above 1024. Tasks may be such programs, so they do not inherit the raised limit.
 
 use std::sync::OnceLock;
 
@@ -10,7 +10,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 /// The limits that the process was started with.
 static STARTED_WITH: OnceLock<Rlimit> = OnceLock::new();
 
-/// Raises the limit to what the system allows.
+/// Raises the soft limit to the hard limit.
 pub fn raise() {
     let before = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -26,7 +26,7 @@ pub fn raise() {
     tracing::debug!(limit = limit(), "open files");
 }
 
-/// How many may be open.
+/// The current soft limit.
 pub fn limit() -> usize {
     let current = getrlimit(Resource::Nofile).current;
     current.map_or(usize::MAX, |limit| {
@@ -34,7 +34,7 @@ pub fn limit() -> usize {
     })
 }
 
-/// Gives a child, and whatever it starts from then on, the limit that this process was started with.
+/// Resets a child's limit to the one that this process started with. Its later children inherit it.
 pub fn restore(child: u32) {
     let pid = i32::try_from(child).ok().and_then(Pid::from_raw);
     let (Some(pid), Some(before)) = (pid, STARTED_WITH.get()) else {

@@ -11,7 +11,7 @@ use tokio::net::{TcpSocket, TcpStream};
 /// Connects to an address. `own` is the source if both are IPv4 loopback addresses.
 ///
 /// # Errors
-/// The kernel's.
+/// The bind or the connect fails.
 pub async fn connect(own: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let is_loopback = |ip: &IpAddr| ip.is_ipv4() && ip.is_loopback();
     let Some(own) = own.filter(|own| is_loopback(own) && is_loopback(&to.ip())) else {

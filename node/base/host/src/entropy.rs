@@ -1,18 +1,18 @@
-//! The one place that asks the kernel for entropy: once per start, for the seed of everything.
+//! Reads random bits from the kernel, for seeds and ids.
 
 use std::io;
 
-/// 128 bits from the kernel.
+/// Returns 128 random bits from the kernel.
 ///
 /// # Errors
-/// The kernel has none, which a running system always has.
+/// The kernel has no entropy, which does not happen once the system has booted.
 pub fn draw() -> io::Result<u128> {
     let mut bytes = [0_u8; 16];
     getrandom::fill(&mut bytes)?;
     Ok(u128::from_le_bytes(bytes))
 }
 
-/// 128 bits for an id that no machine mints; the kernel of a running system always has them.
+/// Returns 128 random bits, for an id that no state machine generates. Panics if [`draw`] fails.
 pub fn bits() -> u128 {
     draw().expect("the kernel has entropy once the system runs")
 }

@@ -1,4 +1,4 @@
-//! The codes by which programs tell errors apart. Messages are for people, and may change.
+//! The codes by which programs distinguish errors. Messages are for humans, and may change.
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {

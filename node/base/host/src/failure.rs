@@ -4,25 +4,25 @@ use std::{fmt, io};
 
 pub use crate::error_code::ErrorCode;
 
-/// The exit codes of every command but `run`, which gives the task's.
+/// The exit codes of all commands. `run` normally exits with its task's code instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It was tried and did not work.
+    /// The operation failed.
     Failed,
-    /// It makes no sense as asked.
+    /// The command line or the input is invalid.
     Usage,
-    /// None of the addresses answers, or none of the masters knows a leader.
+    /// No address responds, or no master knows a leader.
     NoMaster,
-    /// What was named does not exist.
+    /// The named object does not exist.
     NotFound,
-    /// The node's agent was marked gone: it will never be taken again.
+    /// The node's agent was marked gone, and can never register again.
     Gone,
-    /// `run` could not run the task; its own code is not known.
+    /// `run` could not run the task, so the task's exit code is unknown.
     RunFailed,
 }
 
 impl Exit {
-    /// The number for the shell.
+    /// The numeric exit code.
     pub fn code(self) -> u8 {
         match self {
             Exit::Failed => 1,
@@ -35,12 +35,12 @@ impl Exit {
     }
 }
 
-/// Why a command did not do what it was asked.
+/// The error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// For the shell.
+    /// The process's exit code.
     pub exit: Exit,
-    /// For programs, which must not decide by the text.
+    /// The error code. Programs must match on this, not on the message.
     pub code: ErrorCode,
     /// What went wrong.
     pub error: String,

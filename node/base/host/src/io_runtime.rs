@@ -2,10 +2,10 @@
 
 use crate::failure::{Exit, Failure};
 
-/// The runtime of a node: its threads do IO only, the machines have threads of their own.
+/// Builds a node's runtime. Its threads only do IO; the state machines have their own threads.
 ///
 /// # Errors
-/// [`Exit::Failed`] if the kernel has no thread left.
+/// [`Exit::Failed`] if its threads cannot be started.
 pub fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     with_idle_hook(|| {})
 }

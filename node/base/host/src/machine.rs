@@ -1,4 +1,4 @@
-//! What this machine has, for agents whose flags do not say what to offer.
+//! Detects this machine's resources, for agents whose configuration does not list them.
 
 use std::io;
 use std::num::NonZero;
@@ -7,10 +7,10 @@ use std::path::Path;
 use shoal_api::host_ports::DYNAMIC as PORTS;
 use shoal_api::{Amount, Range, Resource, Resources, Value};
 
-/// What a machine has.
+/// The resources of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Machine {
-    /// Processors that this process may use.
+    /// The number of CPUs that this process may use.
     pub cpus: u32,
     /// Main memory, in MB.
     pub mem: u64,
@@ -20,10 +20,10 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Looks at the machine; `data` is a path on the disk that counts.
+    /// Detects the resources. `data` is a path on the disk to measure.
     ///
     /// # Errors
-    /// The kernel does not say.
+    /// The memory size or the disk size cannot be read.
     pub fn detect(data: &Path) -> io::Result<Machine> {
         let cpus = std::thread::available_parallelism().map_or(1, NonZero::get);
         let existing = data
@@ -38,7 +38,7 @@ impl Machine {
         })
     }
 
-    /// As [`Machine::share`], and the first agent has the machine's `host_ports`.
+    /// Like [`Machine::share`], but the first agent also gets the machine's `host_ports`.
     pub fn offer(self, at: u32, agents: u32) -> Resources {
         let mut all = self.share(at, agents);
         if at == 0 {
@@ -48,8 +48,8 @@ impl Machine {
         all
     }
 
-    /// The share of one of so many agents, number `at` of them; some memory and disk stays for the
-    /// system. Source of what is left over: Mesos.
+    /// The share of agent number `at` when `agents` agents split the machine. Some memory and disk
+    /// is reserved for the system. Source of the reserved amounts: Mesos.
     pub fn share(self, at: u32, agents: u32) -> Resources {
         assert!(at < agents, "share {at} of {agents} agents");
         let kept = |total: u64, reserve: u64| match total > 2 * reserve {

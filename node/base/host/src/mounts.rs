@@ -34,7 +34,7 @@ pub struct FileSystem {
     pub is_network: bool,
 }
 
-/// What this process sees mounted, by mount point.
+/// The file systems in this process's mount namespace, by mount point.
 pub fn current() -> BTreeMap<String, FileSystem> {
     parse(&std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
 }

@@ -2,18 +2,18 @@
 
 use std::fs;
 
-/// What of a process' `stat` counts.
+/// The fields of `/proc/PID/stat` that Shoal uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
-    /// It has not ended: its first thread may have.
+    /// Whether the process is alive, even if its main thread has exited.
     pub lives: bool,
-    /// The process that it is a child of.
+    /// The parent's pid.
     pub parent: u32,
-    /// By the number of who leads it.
+    /// The process group id.
     pub group: u32,
-    /// The same.
+    /// The session id.
     pub session: u32,
-    /// In ticks since the machine started.
+    /// The start time, in clock ticks since boot.
     pub started: u64,
     pub user_ticks: u64,
     pub system_ticks: u64,
@@ -21,17 +21,17 @@ pub struct Stat {
 }
 
 impl Stat {
-    /// Of a process, if there is one.
+    /// Reads the status of a process. `None` if it does not exist.
     pub fn of(process: u32) -> Option<Stat> {
         parse(&fs::read_to_string(format!("/proc/{process}/stat")).ok()?)
     }
 }
 
 pub fn parse(text: &str) -> Option<Stat> {
-    // The name stands in parentheses and may hold anything, parentheses too.
+    // The command name is in parentheses, and may itself contain any character.
     let (_, rest) = text.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-    // Numbered from 1 in the manual, where the name is the second.
+    // proc(5) numbers the fields from 1, and the name is field 2.
     let number = |field: usize| fields.get(field - 3)?.parse::<u64>().ok();
     let process = |field| u32::try_from(number(field)?).ok();
     Some(Stat {
@@ -40,7 +40,7 @@ pub fn parse(text: &str) -> Option<Stat> {
         group: process(5)?,
         session: process(6)?,
         started: number(22)?,
-        // With that of children that have ended, or a task that starts many would seem to do nothing.
+        // Include reaped children, or a task that forks many short processes would look idle.
         user_ticks: number(14)? + number(16)?,
         system_ticks: number(15)? + number(17)?,
         pages: number(24)?,

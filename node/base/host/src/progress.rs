@@ -1,4 +1,5 @@
-//! How far long work has come, on a terminal; nothing where nobody looks.
+//! Shows the progress of long operations on a terminal. Prints nothing if standard error is not
+//! one.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,11 +7,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How often the line is written again.
+/// How often the line is redrawn.
 const EVERY: Duration = Duration::from_millis(200);
-/// Work that takes less gives no sign.
+/// Operations that finish sooner show no timer.
 const AFTER: Duration = Duration::from_secs(1);
-/// Back to the begin of the line, with nothing on it.
+/// Moves the cursor to the start of the line and erases it.
 const CLEAR: &str = "\r\x1b[K";
 
 /// One line on standard error that counts bytes.
@@ -22,7 +23,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Nothing is done yet.
+    /// Creates a counter with this label. It prints nothing until [`Progress::show`].
     pub fn new(what: &'static str) -> Progress {
         Progress {
             what,
@@ -31,7 +32,7 @@ impl Progress {
         }
     }
 
-    /// So much is done.
+    /// Shows the bytes done so far, and the total if it is known.
     pub fn show(&mut self, bytes: u64, of: Option<u64>) {
         if !self.terminal || self.shown.is_some_and(|shown| shown.elapsed() < EVERY) {
             return;
@@ -39,7 +40,7 @@ impl Progress {
         self.shown = Some(Instant::now());
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let of = of.map_or(String::new(), |of| format!(" of {:.1}", mib(of)));
-        // Who has no standard error misses nothing but this.
+        // Progress is optional, so a failed write is ignored.
         let _ = write!(io::stderr(), "\r{}: {:.1}{of} MiB", self.what, mib(bytes));
     }
 }
@@ -52,16 +53,16 @@ impl Drop for Progress {
     }
 }
 
-/// Whether a sign is given: the one of a part of the work would write over that of the whole.
+/// Whether a timer is showing. A nested one would overwrite its line.
 static GIVEN: AtomicBool = AtomicBool::new(false);
 
-/// One line on standard error that counts the seconds of work whose end nobody knows, from the first
-/// second on until this is dropped.
+/// A line on standard error that shows the elapsed seconds of an operation of unknown length. It
+/// appears after one second, and is erased when this is dropped.
 #[derive(Debug)]
 pub struct Sign(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
 
 impl Sign {
-    /// The work begins.
+    /// Starts a timer with this label.
     pub fn of(what: impl Into<String>) -> Sign {
         if !io::stderr().is_terminal() || GIVEN.swap(true, Ordering::Relaxed) {
             return Sign(None);
@@ -85,7 +86,8 @@ impl Sign {
             }
         };
         let thread = std::thread::Builder::new().name("shoal-sign".to_owned());
-        // Without a thread there is no sign and none later; the work is what matters.
+        // If the thread cannot start, this and all later timers are disabled, and the operation
+        // continues.
         Sign(thread.spawn(count).ok().map(|thread| (done, thread)))
     }
 }
@@ -94,14 +96,14 @@ impl Drop for Sign {
     fn drop(&mut self) {
         if let Some((done, thread)) = self.0.take() {
             drop(done);
-            // What comes next must not find the line in its way.
+            // Wait until the line is erased, so that later output starts on a clean line.
             let _ = thread.join();
             GIVEN.store(false, Ordering::Relaxed);
         }
     }
 }
 
-/// Does work that may take long, with a sign of it.
+/// Runs `work`, and shows a timer if it takes long.
 pub fn during<T>(what: impl Into<String>, work: impl FnOnce() -> T) -> T {
     let sign = Sign::of(what);
     let done = work();

@@ -1,5 +1,5 @@
-//! The part of a disk that stays free while something of a size that nobody knows is written to it for a task: its
-//! image, or what it fetches. Others need the disk, too.
+//! Keeps part of a disk free while a task's image or fetched files, whose size is unknown, are
+//! written to it.
 
 use std::cell::Cell;
 use std::io;
@@ -9,17 +9,17 @@ use shoal_api::size;
 
 use crate::limits;
 
-/// Watches one disk, for one writer.
+/// Checks the free space of one disk for one writer.
 #[derive(Debug)]
 pub struct Reserve {
-    /// On that disk.
+    /// A directory on that disk.
     folder: PathBuf,
-    /// Bytes until it is looked at again.
+    /// The bytes that may be written before the next check.
     unseen: Cell<u64>,
 }
 
 impl Reserve {
-    /// Of the disk of this folder.
+    /// Creates a guard for the disk that holds this directory.
     pub fn of(folder: &Path) -> Reserve {
         Reserve {
             folder: folder.to_owned(),
@@ -27,10 +27,10 @@ impl Reserve {
         }
     }
 
-    /// So many bytes are about to be written.
+    /// Accounts for `wanted` bytes that are about to be written.
     ///
     /// # Errors
-    /// For people: too little would be left.
+    /// Too little space would remain.
     pub fn take(&self, wanted: u64) -> io::Result<()> {
         let unseen = match self.unseen.get().checked_sub(wanted) {
             Some(unseen) => unseen,
@@ -40,7 +40,7 @@ impl Reserve {
         Ok(())
     }
 
-    /// A file is about to be made, which takes room however short it is.
+    /// Accounts for a new file, which uses space even if it is empty.
     ///
     /// # Errors
     /// As [`Reserve::take`].
@@ -48,11 +48,12 @@ impl Reserve {
         self.take(limits::RESERVE_FILE_BYTES)
     }
 
-    /// How much more may be written unseen: a part of what can be spared, as others may write meanwhile.
+    /// Checks the disk, and returns how much may be written before the next check. That is only a
+    /// part of the spare space, because there may be other writers.
     fn look(&self, wanted: u64) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(&self.folder)?;
         if disk.f_blocks == 0 {
-            // It has no size, or does not tell.
+            // The file system reports no size.
             return Ok(limits::RESERVE_LOOK_BYTES);
         }
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
@@ -64,7 +65,7 @@ impl Reserve {
                 "the disk has {free} free, and {least} is reserved: remove files, or prune images"
             )));
         };
-        // File systems without a table of files count none.
+        // File systems without an inode table report zero inodes.
         if disk.f_files > 0 {
             let least = (disk.f_files / limits::RESERVE_PART).min(limits::RESERVE_FILES);
             let files = disk.f_favail.checked_sub(least).ok_or_else(|| {

@@ -1,10 +1,10 @@
-//! What a node is by configuration.
+//! The configured roles of a node.
 
 use std::fmt;
 
 use clap::ValueEnum;
 
-/// One thing that a node is.
+/// One role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum)]
 pub enum NodeRole {
     /// A candidate for the quorum, and a server of the API.
@@ -16,7 +16,7 @@ pub enum NodeRole {
 }
 
 impl NodeRole {
-    /// The word for it.
+    /// The role's name.
     pub fn as_str(self) -> &'static str {
         match self {
             NodeRole::Master => "master",
@@ -26,7 +26,7 @@ impl NodeRole {
     }
 }
 
-/// Everything that a node is; a plain member if it is neither.
+/// The set of a node's roles. A node with neither is a plain member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct NodeRoles {
     /// See [`NodeRole::Master`].
@@ -36,7 +36,7 @@ pub struct NodeRoles {
 }
 
 impl NodeRoles {
-    /// From a list; a role that stands twice counts once.
+    /// Builds the set from a list. Duplicates are ignored.
     pub fn of(list: &[NodeRole]) -> NodeRoles {
         NodeRoles {
             master: list.contains(&NodeRole::Master),
@@ -49,7 +49,7 @@ impl NodeRoles {
         u32::from(self.master) | (u32::from(self.agent) << 1)
     }
 
-    /// From bits; unknown ones are those of a newer version and mean nothing here.
+    /// Decodes the bits. Unknown ones come from a newer version and are ignored.
     pub fn from_bits(bits: u32) -> NodeRoles {
         NodeRoles {
             master: bits & 1 != 0,
@@ -57,7 +57,7 @@ impl NodeRoles {
         }
     }
 
-    /// From the text of a tag; unknown words mean nothing here.
+    /// Parses the value of the gossip tag. Unknown roles are ignored.
     pub fn from_tag(text: &str) -> NodeRoles {
         NodeRoles {
             master: text.split(',').any(|word| word == "master"),

@@ -1,7 +1,8 @@
-//! Programs that this node starts for people: lines of its configuration, and checks of tasks.
+//! Starts the commands that operators and users supply: scripts in the configuration, and checks of
+//! tasks.
 //!
-//! What lives here is how they begin and how all of them ends. What deliberately does not: when one is started, and how
-//! long it may take.
+//! This module sets up their environment and kills their process groups. Callers decide when they
+//! run, and their timeouts.
 
 use std::process::Stdio;
 
@@ -11,8 +12,8 @@ use tokio::process::{Child, Command};
 /// Environment variables that hold secrets of the node. A test of the configuration keeps the list complete.
 pub const SECRET_VARIABLES: &[&str] = &["SHOAL_UPLINK_PROXY", "SHOAL_GOSSIP_KEY"];
 
-/// A line for the shell, in a process group of its own, with the node's environment less the secrets that may stand
-/// there: a script is an operator's, and what it starts need not be.
+/// Builds a `/bin/sh` command in its own process group. It inherits the node's environment without
+/// the secrets: the operator trusts the script, but not necessarily what it starts.
 pub fn shell(line: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     for variable in SECRET_VARIABLES {
@@ -23,23 +24,23 @@ pub fn shell(line: &str) -> Command {
     command
 }
 
-/// The process group that a command leads. Whoever gives up on it by dropping this ends all of it.
+/// The process group of a command. Dropping it kills all its processes.
 #[derive(Debug)]
 pub struct Group(Option<Pid>);
 
 impl Group {
-    /// Of a child that was started as the first of one, and is not reaped.
+    /// The group of a child that leads it and has not been reaped.
     pub fn of(leader: &Child) -> Group {
         let pid = leader.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         Group(pid)
     }
 
-    /// Its first process.
+    /// The pid of the group's leader.
     pub fn leader(&self) -> Option<Pid> {
         self.0
     }
 
-    /// Lets whoever is left in it live.
+    /// Lets the remaining processes keep running.
     pub fn release(mut self) {
         self.0 = None;
     }
@@ -48,7 +49,7 @@ impl Group {
 impl Drop for Group {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
-            // All of them may have ended.
+            // All processes may have exited already.
             let _gone = kill_process_group(leader, Signal::KILL);
         }
     }

@@ -1,4 +1,4 @@
-//! Control groups as the kernel shows them: where they are mounted, and in which of them a process is.
+//! Finds the mounted cgroup hierarchies, and the cgroups of a process.
 
 mod sharing;
 
@@ -7,27 +7,27 @@ use std::path::{Path, PathBuf};
 
 pub use sharing::{DISKS, Sharing, uncounted};
 
-/// A hierarchy of groups as it is mounted.
+/// A mounted cgroup hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hierarchy {
-    /// Its highest group that can be seen.
+    /// The mount point, which is the highest visible cgroup.
     pub place: PathBuf,
-    /// Version 2 has one hierarchy for all controllers.
+    /// Whether it is cgroup v2, which has one hierarchy for all controllers.
     pub unified: bool,
-    /// The words of its mount options: controllers, and others.
+    /// Its mount options, which include the controllers in cgroup v1.
     words: Vec<String>,
 }
 
 impl Hierarchy {
-    /// Whether it is one of version 1 with this controller.
+    /// Whether it is a cgroup v1 hierarchy with this controller.
     pub fn has(&self, controller: &str) -> bool {
         !self.unified && self.words.iter().any(|word| word == controller)
     }
 
-    /// The folder of a process' group, by the process' table of groups.
+    /// The directory of a process's cgroup. `groups` is the contents of `/proc/PID/cgroup`.
     pub fn folder_of(&self, groups: &str) -> PathBuf {
         let own = self.place.join(self.group(groups).trim_start_matches('/'));
-        // What is mounted in a container may begin at its own group.
+        // In a container, the mount's root may be the container's own cgroup.
         match own.is_dir() {
             true => own,
             false => self.place.clone(),
@@ -50,20 +50,20 @@ impl Hierarchy {
     }
 }
 
-/// The groups of a process that stand in folders of this name, one for each hierarchy.
+/// The cgroups of a process whose parent directory has this name, at most one per hierarchy.
 pub fn groups_in(parent: &str, pid: u32) -> Vec<PathBuf> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
     let all = mounted().into_iter().map(|mount| mount.folder_of(&groups));
     all.filter(|folder| is_in(parent, folder)).collect()
 }
 
-/// Whether a group stands in a folder of this name.
+/// Whether a cgroup's parent directory has this name.
 pub fn is_in(parent: &str, group: &Path) -> bool {
     let around = group.parent().and_then(Path::file_name);
     around.is_some_and(|name| name == parent)
 }
 
-/// The groups of a process that are those of a container of a Docker daemon, one for each hierarchy.
+/// The cgroups of a process that belong to a Docker container, at most one per hierarchy.
 pub fn groups_of_container(pid: u32) -> Vec<PathBuf> {
     let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
     let all = mounted().into_iter();
@@ -73,13 +73,13 @@ pub fn groups_of_container(pid: u32) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Whether a group of a hierarchy is that of a container of a Docker daemon, and not of one in which this process is.
+/// Whether a cgroup belongs to a Docker container other than one in which this process runs.
 pub fn is_of_container(mount: &Hierarchy, group: &Path) -> bool {
     let own = || fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     is_named_by_docker(group) && mount.folder_of(&own()) != group
 }
 
-/// By the id of a container. Source: Docker, with groups of its own and with those of systemd.
+/// Whether a cgroup is named after a container id. Source: Docker's cgroupfs and systemd drivers.
 fn is_named_by_docker(group: &Path) -> bool {
     let name = group.file_name().and_then(|name| name.to_str());
     let name = name.unwrap_or_default();
@@ -89,12 +89,12 @@ fn is_named_by_docker(group: &Path) -> bool {
     id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// What this process sees mounted.
+/// The hierarchies that are mounted in this process's mount namespace.
 pub fn mounted() -> Vec<Hierarchy> {
     hierarchies(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
 }
 
-/// What a process' table of mounts has.
+/// Parses the hierarchies from the contents of `/proc/PID/mountinfo`.
 pub fn hierarchies(table: &str) -> Vec<Hierarchy> {
     let mounts = table.lines().filter_map(|line| {
         let (left, right) = line.split_once(" - ")?;
@@ -114,7 +114,7 @@ pub fn hierarchies(table: &str) -> Vec<Hierarchy> {
     mounts.collect()
 }
 
-/// What version 2 calls a controller of version 1.
+/// The cgroup v2 name of a cgroup v1 controller.
 pub fn unified_name(controller: &str) -> &str {
     match controller {
         "blkio" => "io",

@@ -1,6 +1,6 @@
-//! Which disks the kernel shares among control groups by their weights, and where it is told those.
+//! Detects which disks support cgroup I/O weights, and which files set them.
 //!
-//! What deliberately does not live here: CFQ, which Linux had until 5.0, and an agent needs 5.3.
+//! CFQ is not supported: Linux removed it in 5.0, and an agent needs 5.3.
 
 use std::fs;
 use std::path::Path;
@@ -10,23 +10,24 @@ use super::Hierarchy;
 /// Where the kernel lists disks.
 pub const DISKS: &str = "/sys/block";
 
-/// By what a disk is shared. Source: the kernel's documentation of BFQ, and of the controller `io`.
+/// A mechanism that shares a disk by weight. Source: the kernel's documentation of BFQ and of the
+/// `io` controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sharing {
-    /// The scheduler of that name.
+    /// The BFQ I/O scheduler.
     Bfq,
-    /// What each request is thought to cost; version 2 only.
+    /// The `io.cost` controller; cgroup v2 only.
     Cost,
 }
 
 impl Sharing {
-    /// All there are.
+    /// All variants.
     pub const ALL: [Sharing; 2] = [Sharing::Bfq, Sharing::Cost];
 
-    /// Those by which some disk of this machine is shared.
+    /// The mechanisms that at least one disk of this machine uses.
     ///
     /// # Errors
-    /// None is shared by weights.
+    /// No disk supports weights.
     pub fn in_use(mounted: &[Hierarchy]) -> Result<Vec<Sharing>, String> {
         let mut ways = Sharing::ALL.to_vec();
         ways.retain(|way| !way.disks(mounted, Path::new(DISKS)).is_empty());
@@ -40,7 +41,7 @@ impl Sharing {
         }
     }
 
-    /// The disks listed in this folder that are shared so, in order of name.
+    /// The sorted names of the disks in `folder` that use this mechanism.
     pub fn disks(self, mounted: &[Hierarchy], folder: &Path) -> Vec<String> {
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
         let shared = entries.filter(|disk| {
@@ -56,8 +57,8 @@ impl Sharing {
         names
     }
 
-    /// The file that has a group's weight, and the highest that it takes. The lowest is 1, and who says nothing
-    /// has 100.
+    /// The name of a cgroup's weight file, and the maximum weight. The minimum is 1, and the
+    /// default 100.
     pub fn weight(self, unified: bool) -> (&'static str, u64) {
         match (self, unified) {
             (Sharing::Bfq, false) => ("blkio.bfq.weight", 1000),
@@ -67,8 +68,8 @@ impl Sharing {
     }
 }
 
-/// Why nothing is counted of what groups read and write, if that is so. It is of version 1 since Linux 6.10, but for
-/// disks with the scheduler BFQ, and those for which somebody has set limits.
+/// Why the kernel reports no I/O statistics per cgroup, if it does not. Since Linux 6.10, cgroup v1
+/// reports them only for disks that use BFQ or have limits.
 pub fn uncounted(mounted: &[Hierarchy]) -> Option<&'static str> {
     let old = mounted.iter().find(|mount| mount.has("blkio"))?;
     let release = rustix::system::uname();
@@ -83,19 +84,19 @@ pub fn uncounted(mounted: &[Hierarchy]) -> Option<&'static str> {
     )
 }
 
-/// Whether a kernel of this release counts for all disks.
+/// Whether this kernel release reports I/O statistics for all disks.
 fn counts_always(release: &str) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut number = || numbers.next().and_then(|text| text.parse::<u32>().ok());
     (number(), number()) < (Some(6), Some(10))
 }
 
-/// Whether a file of the controller tells of a disk, by lines such as `8:0 Read 4096`.
+/// Whether a statistics file has a line for a disk, such as `8:0 Read 4096`.
 fn names_disk(told: &str) -> bool {
     told.lines().any(|line| line.contains(':'))
 }
 
-/// Whether the costs of requests count for the disk with this number, which the highest group says.
+/// Whether the root cgroup enables `io.cost` for the disk with this device number.
 fn has_costs(mounted: &[Hierarchy], number: &str) -> bool {
     let mut mounts = mounted.iter().filter(|mount| mount.unified);
     mounts.any(|mount| {
@@ -124,7 +125,7 @@ mod tests {
             assert_eq!(counts_always(release), counts, "{release}");
         }
         assert!(names_disk("8:0 Read 4096\nTotal 4096\n") && !names_disk("Total 0\n"));
-        // Version 2 always does.
+        // cgroup v2 always reports I/O.
         assert_eq!(
             uncounted(&hierarchies("1 1 0:1 / /g rw - cgroup2 x rw")),
             None

@@ -1,4 +1,4 @@
-//! The signals that a command handles. On Windows, console events stand for them.
+//! The signals that a command handles. On Windows, console events replace them.
 
 #[cfg(unix)]
 pub use tokio::signal::unix::{Signal, SignalKind, signal};

@@ -1,4 +1,4 @@
-//! Which lines are logged: a level for all, and others for single parts of the node.
+//! Log filters: a default level, and overrides for subsystems and modules.
 
 use std::fmt;
 
@@ -192,11 +192,11 @@ pub struct LogFilter {
 }
 
 impl LogFilter {
-    /// Reads `info` or `warn,gossip=debug,shoal_node::api=off`. A part is one of [`PARTS`] or the
-    /// path of a module; the longest one that fits a line counts.
+    /// Parses `info` or `warn,gossip=debug,shoal_node::api=off`. A part is one of [`PARTS`] or a
+    /// module path. The longest match applies.
     ///
     /// # Errors
-    /// Which word is wrong.
+    /// A level or a part is invalid. The message names it.
     pub fn parse(text: &str) -> Result<LogFilter, String> {
         let mut all = LevelFilter::INFO;
         let mut parts = Vec::new();
@@ -225,7 +225,7 @@ impl LogFilter {
         })
     }
 
-    /// The most that any part logs.
+    /// The most verbose level of any part.
     pub(super) fn most(&self) -> LevelFilter {
         let parts = self.parts.iter().map(|(_, level)| *level);
         parts.fold(self.all, LevelFilter::max)
@@ -237,7 +237,7 @@ impl LogFilter {
             .with_targets(self.parts.iter().cloned())
     }
 
-    /// The same with at least so much of what the node itself says.
+    /// The same filter, with the node's own modules at `level` or more verbose.
     pub(super) fn at_least(&self, level: LevelFilter) -> Targets {
         let parts = self
             .parts
@@ -271,8 +271,8 @@ fn level(word: &str) -> Result<LevelFilter, String> {
     }
 }
 
-/// The module that a part's name means. A name that fits nothing would be a silent filter, so only a
-/// path of modules is taken as it is.
+/// The module path for a part. An unknown name would silently match nothing, so only known parts
+/// and module paths are accepted.
 fn target(part: &str) -> Result<String, String> {
     if PARTS.contains(&part) {
         return Ok(format!("shoal_node::{part}"));

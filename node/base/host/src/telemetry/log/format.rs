@@ -1,22 +1,22 @@
-//! How a line of the log looks.
+//! The output formats of the log.
 
 use std::fmt;
 
-/// How a line of the log looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line, for programs.
+    /// One JSON object per line.
     Json,
 }
 
 impl LogFormat {
-    /// Reads its word.
+    /// Parses `text` or `json`.
     ///
     /// # Errors
-    /// It is another word.
+    /// The name is unknown.
     pub fn parse(text: &str) -> Result<LogFormat, String> {
         match text {
             "text" => Ok(LogFormat::Text),

@@ -1,8 +1,8 @@
-//! Log lines for programs: one JSON object each, with names that stay.
+//! The JSON log format: one object per line, with stable keys.
 //!
-//! `time` (RFC 3339, UTC), `level` (error, warn, info, debug, trace), `target` (the module),
-//! `message`, and `fields`, an object with whatever else the line tells. Nothing else than such
-//! lines goes to standard error, a panic and the last word of a failed node included.
+//! The keys are `time` (RFC 3339, UTC), `level` (error, warn, info, debug, trace), `target` (the
+//! module), `message`, and `fields`, an object with the event's other fields. All output on
+//! standard error has this format, including panics and a node's fatal error.
 
 use std::fmt;
 
@@ -46,7 +46,7 @@ where
     }
 }
 
-/// What an event tells.
+/// The message and fields of an event.
 #[derive(Debug, Default)]
 pub(super) struct Told {
     pub message: String,
@@ -91,7 +91,7 @@ impl Visit for Told {
     }
 }
 
-/// Makes a line of every panic from here on.
+/// Installs a panic hook that logs each panic as a JSON line.
 pub(super) fn take_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let place = panic.location().map(ToString::to_string);

@@ -1,4 +1,5 @@
-//! How much a process logs: by its configuration, and for a while more than that, as Mesos counts it.
+//! Controls the log level at runtime: the configured filter, and temporary verbosity levels as in
+//! Mesos.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -10,20 +11,20 @@ use super::LogFilter;
 
 static PROCESS: OnceLock<Log> = OnceLock::new();
 
-/// The log of this process, to change what is logged while it runs. Cheap to clone.
+/// A handle that changes this process's log filter at runtime. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Log {
     filter: reload::Handle<Targets, Registry>,
     wanted: Arc<Mutex<Wanted>>,
 }
 
-/// What is to be logged.
+/// The current log settings.
 #[derive(Debug)]
 struct Wanted {
     configured: LogFilter,
-    /// Mesos' level: 0 is what is configured, 1 adds details, more adds everything.
+    /// The Mesos verbosity: 0 is the configured filter, 1 adds details, and more adds everything.
     level: u32,
-    /// Counts the levels that were set, so that only the newest one ends.
+    /// Counts the calls of `set_level`, so that only the latest call's timer resets the level.
     set: u64,
 }
 
@@ -40,12 +41,12 @@ impl Log {
         }
     }
 
-    /// Of this process, once it has one.
+    /// The handle of this process, once logging has started.
     pub fn of_process() -> Option<&'static Log> {
         PROCESS.get()
     }
 
-    /// Makes it that of this process; the first one stays.
+    /// Makes this the handle of the process, unless there already is one.
     pub(super) fn install(&self) {
         drop(PROCESS.set(self.clone()));
     }
@@ -54,19 +55,19 @@ impl Log {
         self.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Logs by another filter from here on; a level that was set beyond it holds on.
+    /// Replaces the configured filter. A temporary verbosity stays in effect.
     pub fn set_filter(&self, filter: &LogFilter) {
         let mut wanted = self.wanted();
         wanted.configured = filter.clone();
         self.apply(&wanted);
     }
 
-    /// Mesos' level.
+    /// The current Mesos verbosity.
     pub fn level(&self) -> u32 {
         self.wanted().level
     }
 
-    /// Sets Mesos' level, for so long; the newest one counts. Source: Mesos, `/logging/toggle`.
+    /// Sets the Mesos verbosity for `time`. The latest call wins. Source: Mesos, `/logging/toggle`.
     pub fn set_level(&self, level: u32, time: Duration) {
         let mut wanted = self.wanted();
         wanted.level = level;
@@ -98,7 +99,7 @@ impl Log {
             1 => wanted.configured.at_least(LevelFilter::DEBUG),
             2.. => wanted.configured.at_least(LevelFilter::TRACE),
         };
-        // An error means that the log is gone, and then nobody misses a line.
+        // An error means that the subscriber was dropped.
         drop(self.filter.reload(targets));
     }
 }
@@ -109,7 +110,7 @@ mod tests {
 
     use super::*;
 
-    /// Lets time go by, and whoever waited for it do what it has to.
+    /// Advances the clock, and lets the woken tasks run.
     async fn pass(time: Duration) {
         tokio::task::yield_now().await;
         tokio::time::advance(time).await;

@@ -1,4 +1,4 @@
-//! Where log lines go, which of them, and how they look.
+//! Sets up logging: its destinations, filter and format.
 
 pub mod file;
 mod filter;

@@ -1,7 +1,7 @@
-//! The log as it is written, for those who follow it over the API.
+//! Streams the log to clients that follow it over the API.
 //!
-//! Nothing is made of a line that nobody wants: a filter that knows the most that any follower wants
-//! stands in front, whatever the node's own log takes.
+//! A filter at the most verbose level of any follower comes first, so unwanted lines are never
+//! formatted. It is independent of the node's own log filter.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -35,13 +35,13 @@ static TAIL: LazyLock<Tail> = LazyLock::new(|| Tail {
     most: AtomicU8::new(0),
 });
 
-/// The one log of this process.
+/// The followers of this process's log.
 #[derive(Debug)]
 struct Tail {
     lines: broadcast::Sender<Arc<Line>>,
-    /// How many followers want so much at most.
+    /// The number of followers per maximum level.
     followers: Mutex<[usize; LEVELS.len()]>,
-    /// The most that any wants, as a place in [`LEVELS`].
+    /// The most verbose level of any follower, as an index into [`LEVELS`].
     most: AtomicU8,
 }
 
@@ -77,16 +77,16 @@ pub struct Line {
     pub document: Value,
 }
 
-/// What a follower gets.
+/// An item that a follower receives.
 #[derive(Clone, Debug)]
 pub enum Followed {
     /// A line.
     Line(Arc<Line>),
-    /// It was too slow for so many lines, of whatever level.
+    /// The follower lagged, and missed this many lines of any level.
     Missed(u64),
 }
 
-/// One who follows the log from here on. At most [`limits::LOG_LINES`] wait for it.
+/// A subscription to new log lines. Up to [`limits::LOG_LINES`] are queued.
 #[derive(Debug)]
 pub struct Follower {
     lines: broadcast::Receiver<Arc<Line>>,
@@ -107,7 +107,7 @@ pub fn follow(filter: &LogFilter) -> Follower {
 }
 
 impl Follower {
-    /// Waits for the next line that it wants.
+    /// Waits for the next line that passes its filter.
     pub async fn next(&mut self) -> Followed {
         loop {
             match self.lines.recv().await {
@@ -159,12 +159,12 @@ impl<S: Subscriber> Layer<S> for Teller {
             target: metadata.target(),
             document,
         };
-        // Whoever wanted it may just be gone.
+        // The last follower may have just disconnected.
         let _nobody = TAIL.lines.send(Arc::new(line));
     }
 }
 
-/// What any follower wants.
+/// The filter that passes the levels that any follower wants.
 #[derive(Debug)]
 pub(super) struct Wanted;
 
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
     use tracing_subscriber::layer::SubscriberExt;
 
-    // All in one, as the log and what is cached of its filters are the process's.
+    // A single test, because the log and its cached filters are global to the process.
     #[tokio::test]
     async fn a_follower_gets_what_it_wants_and_is_told_what_it_missed() {
         let subscriber = tracing_subscriber::registry().with(Teller.with_filter(Wanted));

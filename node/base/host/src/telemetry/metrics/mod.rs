@@ -1,4 +1,5 @@
-//! Metrics: one catalogue, handles held by whoever counts, one registry that is printed on request.
+//! The metrics registry. The catalogue declares the metrics, components hold their handles, and a
+//! scrape renders them.
 
 mod family;
 #[cfg(target_os = "linux")]
@@ -70,21 +71,21 @@ fn register<S>(recorder: &metrics_prometheus::Recorder<S>, metric: &Metric) {
     }
 }
 
-/// The handle of a counter; each value belongs to the label at its place.
+/// The handle of a counter. `values` has the value of each label, in order.
 pub fn counter(metric: &Metric, values: &[&'static str]) -> Counter {
     registry();
     assert_eq!(metric.kind, Kind::Counter, "{} is no counter", metric.name);
     metrics::with_recorder(|recorder| recorder.register_counter(&key(metric, values), &HERE))
 }
 
-/// The handle of a gauge; each value belongs to the label at its place.
+/// The handle of a gauge. `values` has the value of each label, in order.
 pub fn gauge(metric: &Metric, values: &[&'static str]) -> Gauge {
     registry();
     assert_eq!(metric.kind, Kind::Gauge, "{} is no gauge", metric.name);
     metrics::with_recorder(|recorder| recorder.register_gauge(&key(metric, values), &HERE))
 }
 
-/// The handle of a histogram; each value belongs to the label at its place.
+/// The handle of a histogram. `values` has the value of each label, in order.
 pub fn histogram(metric: &Metric, values: &[&'static str]) -> Histogram {
     registry();
     assert!(
@@ -95,7 +96,7 @@ pub fn histogram(metric: &Metric, values: &[&'static str]) -> Histogram {
     metrics::with_recorder(|recorder| recorder.register_histogram(&key(metric, values), &HERE))
 }
 
-/// What a counter of this process has come to, under all labels.
+/// The value of a counter of this process, summed over all labels.
 pub fn total(metric: &Metric) -> f64 {
     assert_eq!(metric.kind, Kind::Counter, "{} is no counter", metric.name);
     let families = registry().gather();

@@ -1,4 +1,4 @@
-//! What the kernel says about this process, read when somebody asks.
+//! Process metrics, read from the kernel on each scrape.
 
 use std::collections::HashMap;
 use std::fs;
@@ -11,26 +11,26 @@ use prometheus::proto::MetricFamily;
 use super::catalogue::{self, Metric};
 use super::family::{family, label};
 
-/// What a node tells once about itself.
+/// Static information about the node.
 #[derive(Clone, Debug)]
 pub struct About {
     /// Its name.
     pub name: String,
-    /// Its roles, by comma.
+    /// Its roles, separated by commas.
     pub roles: String,
-    /// Where its data is.
+    /// Its data directory.
     pub data: PathBuf,
 }
 
 static ABOUT: OnceLock<About> = OnceLock::new();
 
-/// Says which node this process is; the first word counts.
+/// Records which node this process is. Only the first call has an effect.
 pub fn introduce(about: About) {
-    // A process is one node; only tests open several after each other.
+    // Only tests start several nodes in one process.
     drop(ABOUT.set(about));
 }
 
-/// The collector.
+/// The collector of the process metrics.
 pub struct Process {
     descriptions: Vec<Desc>,
     started: Option<f64>,
@@ -50,7 +50,7 @@ const METRICS: [Metric; 10] = [
 ];
 
 impl Process {
-    /// Reads what does not change.
+    /// Creates the collector, and reads the constant values once.
     pub fn new() -> Process {
         let describe = |metric: &Metric| {
             let labels = metric
@@ -109,7 +109,7 @@ impl Collector for Process {
     }
 }
 
-/// What this process wrote, as far as it went to a disk.
+/// The bytes that this process has written to storage.
 fn written() -> Option<f64> {
     let text = fs::read_to_string("/proc/self/io").ok()?;
     let mut lines = text.lines();
@@ -119,7 +119,7 @@ fn written() -> Option<f64> {
         .ok()
 }
 
-/// What `/proc/self/stat` says, in base units.
+/// Values from `/proc/self/stat`, in base units.
 struct Stat {
     cpu_seconds: f64,
     resident_bytes: f64,
@@ -142,7 +142,7 @@ impl Stat {
     }
 }
 
-/// The start of the process in calendar time.
+/// The wall-clock start time of the process.
 fn started() -> Option<f64> {
     let boot = fs::read_to_string("/proc/stat").ok()?;
     let boot: f64 = boot

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::samples::Samples;
 
-/// How to print.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// The text format of Prometheus.
@@ -15,7 +15,7 @@ pub enum Form {
     Json,
 }
 
-/// Prints everything.
+/// Renders all metrics of a registry.
 pub fn render(registry: &Registry, form: Form) -> String {
     render_with(registry, Samples::default(), form)
 }

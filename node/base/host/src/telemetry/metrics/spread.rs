@@ -1,9 +1,9 @@
-//! How the values that a histogram took are spread, as far as its buckets tell.
+//! Estimates percentiles from the buckets of a histogram.
 
 use super::catalogue::{Kind, Metric};
 use super::registry;
 
-/// What is told, by the names of Mesos: below what this part of all values is.
+/// The reported quantiles, under their Mesos names.
 const PARTS: [(&str, f64); 8] = [
     ("min", 0.0),
     ("max", 1.0),
@@ -15,17 +15,17 @@ const PARTS: [(&str, f64); 8] = [
     ("p9999", 0.9999),
 ];
 
-/// How many values a histogram of this process took, and each of the parts; all zero while there are none.
+/// The sample count and quantiles of a histogram. All are zero while it is empty.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    /// So many.
+    /// The number of samples.
     pub count: f64,
-    /// By name, in the unit of the histogram.
+    /// The quantiles by name, in the histogram's unit.
     pub parts: [(&'static str, f64); PARTS.len()],
 }
 
 impl Spread {
-    /// Of a histogram without labels.
+    /// Summarises a histogram that has no labels.
     pub fn of(metric: &Metric) -> Spread {
         assert!(
             matches!(metric.kind, Kind::Histogram(_)) && metric.labels.is_empty(),
@@ -45,7 +45,8 @@ impl Spread {
         Spread::from_buckets(&buckets, histogram.get_sample_count())
     }
 
-    /// From upper bounds with how many values are up to them, and how many there are in all.
+    /// Computes the quantiles from the buckets' upper bounds and cumulative counts, and the total
+    /// count.
     fn from_buckets(buckets: &[(f64, u64)], count: u64) -> Spread {
         Spread {
             count: count as f64,
@@ -54,7 +55,7 @@ impl Spread {
     }
 }
 
-/// Below what so many values are, if those of a bucket are spread evenly.
+/// The value at a rank, interpolated linearly within its bucket.
 fn below(buckets: &[(f64, u64)], rank: f64) -> f64 {
     let (mut low, mut before) = (0.0, 0.0);
     for (high, so_far) in buckets {
@@ -64,7 +65,7 @@ fn below(buckets: &[(f64, u64)], rank: f64) -> f64 {
         }
         (low, before) = (*high, so_far);
     }
-    // Beyond the last bound nothing is known but that they are there.
+    // Samples above the last bound are reported as that bound.
     match rank > 0.0 {
         true => low,
         false => 0.0,
@@ -87,7 +88,7 @@ mod tests {
             let told = part(&some, 4, name);
             assert!((told - value).abs() < 1e-9, "{name}: {told}");
         }
-        // One more is beyond all bounds.
+        // One more sample is above the last bound.
         assert_eq!((part(&some, 5, "max"), part(&some, 5, "min")), (4.0, 1.0));
         assert_eq!(part(&[(1.0, 0), (2.0, 0)], 0, "max"), 0.0);
         assert_eq!(part(&[], 0, "p50"), 0.0);
