@@ -6,10 +6,11 @@ use std::path::Path;
 
 use shoal_portable::{DirBuilderExt, OpenOptionsExt};
 
-/// An empty file that only its owner can read: what tasks are told is in ledgers, secrets too.
+/// Creates an empty file that only its owner can read. A ledger holds task definitions, which may
+/// contain secrets.
 ///
 /// # Errors
-/// The disk's.
+/// The file cannot be created.
 pub fn create_private(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .write(true)
@@ -22,7 +23,7 @@ pub fn create_private(path: &Path) -> io::Result<File> {
 /// Durably creates a directory that only its owner can enter, unless it exists.
 ///
 /// # Errors
-/// The disk's.
+/// The directory cannot be created or synced.
 pub fn create_private_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -32,10 +33,11 @@ pub fn create_private_directory(path: &Path) -> io::Result<()> {
     crate::sync_path(path)
 }
 
-/// Replaces a file whole: a reader, and a crash, find the old content or the new.
+/// Replaces a file atomically: a reader, or a restart after a crash, sees either the old or the new
+/// contents.
 ///
 /// # Errors
-/// The step that failed; the old content is still there.
+/// An IO operation fails. The file then holds either version in full.
 pub fn atomic_write(path: &Path, content: &[u8]) -> io::Result<()> {
     let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let temporary = path.with_extension("tmp");
@@ -43,10 +45,10 @@ pub fn atomic_write(path: &Path, content: &[u8]) -> io::Result<()> {
     finish(file, &temporary, path, folder, content)
 }
 
-/// As [`atomic_write`], of a secret: nobody but the owner can ever read the file.
+/// Like [`atomic_write`], for a secret: only the owner can read the file at any time.
 ///
 /// # Errors
-/// The step that failed; the old content is still there.
+/// As for [`atomic_write`].
 pub fn atomic_write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let temporary = path.with_extension("tmp");
@@ -75,7 +77,7 @@ fn finish(
     sync_folder(folder)
 }
 
-/// Whether there is no room, which may come back.
+/// Whether an error means that the disk or the quota is full, which may be temporary.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -83,10 +85,10 @@ pub fn is_full(error: &io::Error) -> bool {
     )
 }
 
-/// Makes the names in a folder durable.
+/// Makes the entries of a directory durable.
 ///
 /// # Errors
-/// As of `fsync`.
+/// As for `fsync`.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     shoal_portable::sync_directory(folder)
 }

@@ -10,7 +10,7 @@ use crate::limits::SYNCED_ENTRIES;
 /// Syncs a directory and those above it on its file system, so that its path and its entries survive a power cut.
 ///
 /// # Errors
-/// As of `fsync`.
+/// As for `fsync`.
 pub fn sync_path(directory: &Path) -> io::Result<()> {
     let directory = fs::canonicalize(directory)?;
     let device = fs::metadata(&directory)?.dev();
@@ -30,7 +30,7 @@ pub fn sync_path(directory: &Path) -> io::Result<()> {
 /// A small tree is synced file by file, because `syncfs` also waits for everything that other processes have written.
 ///
 /// # Errors
-/// As of `fsync`.
+/// As for `fsync`.
 pub fn sync_tree(directory: &Path) -> io::Result<()> {
     let sync = |path: &PathBuf| File::open(path)?.sync_all();
     match list_small(directory).map(|paths| paths.iter().rev().try_for_each(sync)) {
