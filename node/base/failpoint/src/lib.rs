@@ -1,24 +1,24 @@
-//! Places at which a process can be made to die, for tests of real processes.
+//! Failpoints: places where tests can make a real process crash.
 //!
-//! A point is armed by a file of its name in the folder that [`VARIABLE`] names. The first process that
-//! passes it takes the file away and dies on the spot, as by a signal: nothing is flushed or told. A
-//! build without debug assertions, which every release is, has none of this.
+//! A file with the point's name, in the directory that [`VARIABLE`] names, arms a point. The first
+//! process to reach it renames the file and dies immediately, without flushing or sending anything.
+//! Builds without debug assertions, which include all releases, have no failpoints.
 
-/// The environment variable that names the folder; without it nothing can be armed.
+/// The environment variable that names the directory. Without it, no point is armed.
 pub const VARIABLE: &str = "SHOAL_FAILPOINTS";
-/// What a point's file is called once a process has died there.
+/// The extension that a point's file gets once a process has crashed there.
 pub const HIT: &str = "hit";
 
 macro_rules! points {
     ($($name:ident = $text:literal, $about:literal;)*) => {
-        /// A place at which a process can be made to die.
+        /// A place where a process can be made to crash.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Point {
             $(#[doc = $about] $name,)*
         }
 
         impl Point {
-            /// All of them.
+            /// All failpoints.
             pub const ALL: &[Point] = &[$(Point::$name,)*];
 
             /// The name of its file.
@@ -56,7 +56,7 @@ points! {
     KeeperForgotten = "keeper-forgotten", "A keeper has noted that a task may be forgotten, and has told nobody.";
 }
 
-/// A process passes a point, and dies if it is armed.
+/// Crashes the process if the point is armed.
 #[inline]
 pub fn pass(point: Point) {
     #[cfg(debug_assertions)]
@@ -100,7 +100,7 @@ mod armed {
         }
     }
 
-    /// Whether the point is armed: true for the first who asks.
+    /// Disarms a point. Returns true only for the first caller that finds it armed.
     pub fn take(folder: &Path, point: Point) -> bool {
         let armed = folder.join(point.name());
         std::fs::rename(&armed, armed.with_extension(HIT)).is_ok()
