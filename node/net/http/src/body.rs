@@ -1,4 +1,4 @@
-//! Bodies of requests: bounded in size, in time, and in what all of them together take.
+//! Reads request bodies, with limits on their size, their duration and their total memory.
 //!
 //! Every handler reads its body here. A body that is not small waits until few others are being processed, which
 //! bounds the memory of their decoded forms, and its handler continues off the I/O threads.
@@ -13,7 +13,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::bounds::{Bounds, Excess};
 use crate::{limits, offload, server};
 
-/// The room for all bodies that are not small, in units of [`limits::HTTP_SMALL_BODY_BYTES`].
+/// The memory budget of all bodies that are not small, in units of
+/// [`limits::HTTP_SMALL_BODY_BYTES`].
 static ROOM: Semaphore =
     Semaphore::const_new(limits::HTTP_BODIES_BYTES / limits::HTTP_SMALL_BODY_BYTES);
 
@@ -21,10 +22,10 @@ static ROOM: Semaphore =
 static PROCESSING_SMALL: Semaphore = Semaphore::const_new(limits::HTTP_PROCESSING_BYTES);
 static PROCESSING_LARGE: Semaphore = Semaphore::const_new(limits::HTTP_PROCESSING_BYTES);
 
-/// Why a body was not read. The connection is of no further use.
+/// Why a body was not read. The connection cannot be reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// It is compressed, or otherwise not what it stands for.
+    /// It has a `Content-Encoding`, such as compression.
     #[error("Expecting 'Content-Encoding' to be absent: send the body uncompressed")]
     Encoded,
     /// More than [`Bounds::bytes`].
@@ -36,7 +37,7 @@ pub enum BodyError {
     /// It did not arrive within [`limits::HTTP_BODY`].
     #[error("the body did not arrive within {} s", limits::HTTP_BODY.as_secs())]
     TooSlow,
-    /// The connection broke, or the chunks make no sense.
+    /// The connection broke, or the chunked encoding is malformed.
     #[error("the body is truncated or malformed")]
     Broken,
     /// Other bodies take all of [`limits::HTTP_BODIES_BYTES`].
@@ -54,7 +55,7 @@ pub enum BodyError {
 }
 
 impl BodyError {
-    /// What to answer.
+    /// The status of the error response.
     pub fn status(self) -> StatusCode {
         match self {
             BodyError::Encoded => StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -69,7 +70,7 @@ impl BodyError {
 /// Reads a body that is parsed as a whole: [`read_within`] with [`Bounds::DOCUMENT`].
 ///
 /// # Errors
-/// [`BodyError`] says which bound was broken.
+/// A [`BodyError`], which names the exceeded limit.
 pub async fn read(headers: &HeaderMap, body: Incoming) -> Result<Bytes, BodyError> {
     read_within(Bounds::DOCUMENT, headers, body).await
 }
@@ -77,7 +78,7 @@ pub async fn read(headers: &HeaderMap, body: Incoming) -> Result<Bytes, BodyErro
 /// Reads all of a body. It counts as being processed for as long as its bytes live, so drop them before a long wait.
 ///
 /// # Errors
-/// [`BodyError`] says which bound was broken.
+/// A [`BodyError`], which names the exceeded limit.
 pub async fn read_within(
     bounds: Bounds,
     headers: &HeaderMap,
@@ -106,7 +107,7 @@ pub async fn read_within(
 /// [`read_within`] for a body that may be a file from an editor: removes a byte order mark and converts UTF-16.
 ///
 /// # Errors
-/// [`BodyError`] says which bound was broken.
+/// A [`BodyError`], which names the exceeded limit.
 pub async fn read_text(
     bounds: Bounds,
     headers: &HeaderMap,
@@ -163,7 +164,7 @@ async fn admit(bytes: Bytes) -> Result<Bytes, BodyError> {
 async fn gather(body: &mut Incoming, limit: usize) -> Result<Bytes, BodyError> {
     let mut gathered = Gathered::default();
     while let Some(frame) = body.frame().await {
-        // What is no data are trailers, which nobody here reads.
+        // Other frames are trailers, which are ignored.
         if let Ok(data) = frame.map_err(|_| BodyError::Broken)?.into_data() {
             gathered.push(data, limit)?;
             // Growing by doubling would leave as much freed memory behind as the body takes.
@@ -176,12 +177,12 @@ async fn gather(body: &mut Incoming, limit: usize) -> Result<Bytes, BodyError> {
     Ok(gathered.whole())
 }
 
-/// What has come of a body.
+/// The part of a body that has arrived.
 #[derive(Debug, Default)]
 struct Gathered {
-    /// The first piece: mostly it is all.
+    /// The first chunk, which is usually the whole body.
     first: Bytes,
-    /// From the second piece on, everything.
+    /// All chunks, once there is more than one.
     bytes: Vec<u8>,
     room: Option<SemaphorePermit<'static>>,
 }
@@ -230,7 +231,7 @@ impl Gathered {
     }
 }
 
-/// Bytes with the room that they take.
+/// Bytes with the permit that accounts for their memory.
 struct Roomy<R> {
     bytes: Bytes,
     _room: R,
@@ -270,7 +271,7 @@ mod tests {
         assert!(admit(large).await.is_ok());
     }
 
-    /// One test, since the room is that of the process.
+    /// A single test, because the budget is global to the process.
     #[test]
     fn large_bodies_share_a_room() {
         let all = ROOM.available_permits();

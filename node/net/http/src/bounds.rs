@@ -18,7 +18,7 @@ pub struct Bounds {
     pub objects: usize,
 }
 
-/// The limit that a JSON text exceeds.
+/// The limit that a JSON document exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Excess {
     /// [`Bounds::values`].
@@ -33,7 +33,7 @@ pub enum Excess {
 }
 
 impl Bounds {
-    /// For a text that is parsed as a whole.
+    /// For a body that is parsed as a whole.
     pub const DOCUMENT: Bounds = Bounds {
         bytes: limits::HTTP_BODY_BYTES,
         values: limits::JSON_VALUES,
@@ -47,7 +47,8 @@ impl Bounds {
         objects: limits::JSON_BULK_OBJECTS,
     };
 
-    /// Counts the values and objects of a text without allocating. Syntax errors are left to the parser.
+    /// Counts the values and objects of a JSON document without allocating. Syntax errors are left
+    /// to the parser.
     ///
     /// # Errors
     /// The first limit that the text exceeds.

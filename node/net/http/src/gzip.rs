@@ -1,7 +1,8 @@
-//! Answers as `gzip` for clients that take it, which makes a long listing ten times shorter.
+//! Compresses responses with `gzip` for clients that accept it. A long listing shrinks about
+//! tenfold.
 //!
-//! What deliberately does not live here: streams, whose events must not wait for each other, and requests
-//! that are compressed.
+//! Streams are not compressed, because that would delay their events. Compressed requests are not
+//! supported.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -15,16 +16,16 @@ use http::{HeaderMap, Response};
 
 use crate::reply::{Pieces, Reply, ReplyBody};
 
-/// Shorter answers stay as they are. Source: libprocess.
+/// Shorter responses are not compressed. Source: libprocess.
 const LEAST_BYTES: u64 = 1024;
-/// What is handed on at once.
+/// The size of an output chunk.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Marks a response that is worth a higher level of compression: a file of the console, or one that crosses an uplink.
 #[derive(Clone, Copy, Debug)]
 pub struct Thorough;
 
-/// Whether a client takes `gzip`.
+/// Whether a client accepts `gzip`.
 pub fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).iter();
     let mut codings = values
@@ -38,8 +39,8 @@ pub fn is_accepted(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The same answer, compressed if it is all there and long enough; on a thread of its own, so that no
-/// connection waits for another one's.
+/// Compresses a response if its body is complete and long enough. It runs on a blocking thread, so
+/// that it delays no other connection.
 pub async fn packed(reply: Reply) -> Reply {
     let (mut parts, body) = reply.into_parts();
     let body = match body {
@@ -89,7 +90,7 @@ pub async fn unpacked(headers: &HeaderMap, body: Bytes, most: usize) -> io::Resu
     unpacking.await?
 }
 
-/// Gives back each piece's memory as soon as it is compressed.
+/// Frees each input chunk as soon as it is compressed.
 fn compress(pieces: VecDeque<Bytes>, level: Compression) -> Vec<Bytes> {
     const MEMORY: &str = "memory takes what is written";
     let mut packed = Vec::new();

@@ -1,6 +1,7 @@
-//! Queries and segments of paths, without their percent signs.
+//! Percent-encodes and decodes query strings and path segments.
 
-/// A segment or a value of a query without its percent signs; `None` if it is not text.
+/// Percent-decodes a path segment or a query value. `None` if an escape is malformed or the result
+/// is not UTF-8.
 pub fn decode(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
@@ -16,13 +17,13 @@ pub fn decode(text: &str) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Whether all names and values of a query are texts.
+/// Whether all names and values of a query can be decoded.
 pub fn is_readable(query: Option<&str>) -> bool {
     let mut words = query.into_iter().flat_map(|query| query.split(['&', '=']));
     words.all(|word| decode(word).is_some())
 }
 
-/// The value of a key in a query that [`is_readable`]; the first one counts, `+` is a space.
+/// The first value of a key in a query that [`is_readable`]. `+` is a space.
 pub fn query(query: Option<&str>, key: &str) -> Option<String> {
     query?.split('&').find_map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -40,7 +41,7 @@ pub fn queries(query: Option<&str>, key: &str) -> Vec<String> {
     values.collect()
 }
 
-/// A text as one segment of a path, or one value of a query.
+/// Percent-encodes a string as a path segment or a query value.
 pub fn encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {

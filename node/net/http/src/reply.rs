@@ -1,4 +1,4 @@
-//! Answers: a whole body, one in pieces, or a stream of pieces from a bounded channel.
+//! HTTP responses, whose body is one buffer, a list of chunks, or a stream from a bounded channel.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -15,33 +15,33 @@ use shoal_auth::authorize::Denied;
 pub use shoal_host::failure::ErrorCode;
 use tokio::sync::mpsc;
 
-/// The body of an answer.
+/// The body of a response.
 #[derive(Debug)]
 pub enum ReplyBody {
-    /// All of it; taken once.
+    /// A complete body. `None` once it is sent.
     Whole(Option<Bytes>),
-    /// Pieces until the sender is gone; sent in chunks, without a length.
+    /// Chunks until the sender is dropped, sent without a `Content-Length`.
     Stream(mpsc::Receiver<Bytes>),
-    /// Pieces that are all there.
+    /// A complete body in several chunks.
     Pieces(Pieces),
-    /// Pieces that will soon be all there, sent in chunks; with the right to be in memory.
+    /// A finite body that is still being produced, sent in chunks, with its memory permit.
     Growing(mpsc::Receiver<Bytes>, Held),
 }
 
-/// The right of a long body to be in memory, given back once nobody sends it any more.
+/// A permit for the memory of a long body. It is released when its last clone is dropped.
 pub type Held = Arc<dyn std::fmt::Debug + Send + Sync>;
 
-/// A long body that was written in pieces.
+/// A long body, stored as a list of chunks.
 #[derive(Debug)]
 pub struct Pieces {
     left: VecDeque<Bytes>,
     bytes: u64,
-    /// The right to be in memory, given back with the last piece.
+    /// The memory permit, which is released with the last chunk.
     held: Option<Held>,
 }
 
 impl Pieces {
-    /// Of these; `held` is given back once they are sent.
+    /// Creates a body from chunks. `held` is released once they are sent.
     pub fn new(pieces: Vec<Bytes>, held: Option<Held>) -> Pieces {
         Pieces {
             bytes: pieces.iter().map(Bytes::len).sum::<usize>() as u64,
@@ -50,12 +50,12 @@ impl Pieces {
         }
     }
 
-    /// How long they are together.
+    /// The total length in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Others in their place, with the same right to be in memory.
+    /// Replaces the chunks with the result of `write`, and keeps the memory permit.
     pub fn rewritten(self, write: impl FnOnce(VecDeque<Bytes>) -> Vec<Bytes>) -> Pieces {
         Pieces::new(write(self.left), self.held)
     }
@@ -104,10 +104,10 @@ impl Body for ReplyBody {
     }
 }
 
-/// An answer.
+/// An HTTP response.
 pub type Reply = Response<ReplyBody>;
 
-/// An answer with a whole body.
+/// A response with a complete body.
 pub fn whole(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
     let mut reply = Response::new(ReplyBody::Whole(Some(body.into())));
     *reply.status_mut() = status;
@@ -116,7 +116,7 @@ pub fn whole(status: StatusCode, content_type: &'static str, body: impl Into<Byt
     reply
 }
 
-/// An answer with a long body; `held` is given back once it is sent.
+/// A response with a long body. `held` is released once it is sent.
 pub fn pieces(
     status: StatusCode,
     content_type: &'static str,
@@ -130,7 +130,7 @@ pub fn pieces(
     reply
 }
 
-/// An answer with a long body that is being written.
+/// A response with a long body that is still being produced.
 pub fn growing(content_type: &'static str, pieces: mpsc::Receiver<Bytes>, held: Held) -> Reply {
     let mut reply = Response::new(ReplyBody::Growing(pieces, held));
     let content_type = HeaderValue::from_static(content_type);
@@ -138,26 +138,26 @@ pub fn growing(content_type: &'static str, pieces: mpsc::Receiver<Bytes>, held: 
     reply
 }
 
-/// An answer without a body that has the type of a text, as Mesos answers what is not there.
+/// An empty `text/plain` response, as Mesos sends for a missing resource.
 pub fn empty_text(status: StatusCode) -> Reply {
     whole(status, "text/plain; charset=utf-8", Bytes::new())
 }
 
-/// An answer without a body.
+/// A response without a body.
 pub fn empty(status: StatusCode) -> Reply {
     let mut reply = Response::new(ReplyBody::Whole(None));
     *reply.status_mut() = status;
     reply
 }
 
-/// Our own JSON.
+/// A JSON response of the native API.
 pub fn json(status: StatusCode, document: &impl Serialize) -> Reply {
     let mut text = serde_json::to_string(document).expect("a response is plain data");
     text.push('\n');
     whole(status, "application/json", text)
 }
 
-/// Plain text, as Mesos answers what it refuses.
+/// A plain-text response, as Mesos sends for errors.
 pub fn text(status: StatusCode, text: impl Into<String>) -> Reply {
     whole(status, "text/plain; charset=utf-8", text.into())
 }
@@ -172,7 +172,7 @@ pub fn excerpt(error: &impl std::fmt::Display) -> String {
     String::from_utf8_lossy(&buffer[..length]).into_owned() + end
 }
 
-/// 405 with the method that would do.
+/// A 405 response that names the allowed method.
 pub fn method_not_allowed(allow: &'static str) -> Reply {
     let mut reply = text(
         StatusCode::METHOD_NOT_ALLOWED,
@@ -184,12 +184,13 @@ pub fn method_not_allowed(allow: &'static str) -> Reply {
     reply
 }
 
-/// The caller may not, as our own API says it.
+/// The native API's 403 response.
 pub fn forbidden(denied: &Denied) -> Reply {
     problem(StatusCode::FORBIDDEN, denied.to_string(), "", denied.hint())
 }
 
-/// Our own error of a node that cannot answer now and has changed nothing: another one may be asked at once.
+/// The native API's error for a node that is unavailable and has changed nothing. The client may
+/// retry on another node immediately.
 pub fn unchanged(error: impl Into<String>, hint: impl Into<String>) -> Reply {
     unchanged_as(ErrorCode::Unavailable, error, hint)
 }
@@ -231,7 +232,7 @@ pub fn problem(
     )
 }
 
-/// As [`problem`], for an error that a client must tell from others with the same status.
+/// As [`problem`], for an error that a client must distinguish from others with the same status.
 pub fn coded(
     code: ErrorCode,
     status: StatusCode,

@@ -1,8 +1,8 @@
-//! The accept loop of an HTTP listener, with every limit on what a client may cost.
+//! The accept loop of an HTTP listener, and the limits on each client's resources.
 //!
-//! A client costs a place, buffers and time. Places are bounded: when all are taken, the connection
-//! that has waited longest for its client goes, and when none waits, the new one is told so. Time is
-//! bounded per phase (`pace`); what a body may cost is bounded where bodies are read.
+//! Connection slots are limited. When all are in use, the connection that has waited longest for
+//! its client is evicted. If none is waiting, the new connection gets a 503. `pace` limits the time
+//! of each phase, and the `body` module limits request bodies.
 
 mod certificate;
 mod held;
@@ -56,10 +56,10 @@ pub struct Listener {
     pub https: Option<Https>,
 }
 
-/// Binds a listener that takes bursts of clients.
+/// Binds a listener with a backlog for bursts of clients.
 ///
 /// # Errors
-/// The address is taken or not of this machine.
+/// The address is in use, or does not belong to this machine.
 pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
@@ -97,7 +97,7 @@ where
             accepted = accept(&mut listeners) => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // Out of descriptors, most likely: what is open has to end first.
+                    // Probably out of file descriptors, so wait for connections to close.
                     tracing::warn!(%error, "cannot accept an http connection");
                     tokio::time::sleep(limits::ACCEPT_PAUSE).await;
                     continue;
@@ -144,11 +144,11 @@ async fn accept(listeners: &mut [Listener]) -> io::Result<(TcpStream, SocketAddr
     .await
 }
 
-/// What happens, and is counted, when all places are taken.
+/// Refuses and counts connections when all slots are in use.
 struct Crowded {
     evicted: Counter,
     refused: Counter,
-    /// Refusals that are being told.
+    /// Limits the 503 responses that are being sent.
     telling: Arc<Semaphore>,
 }
 
@@ -163,7 +163,7 @@ impl Crowded {
         }
     }
 
-    /// Says 503 and closes; beyond a bound it only closes.
+    /// Sends a 503 and closes the connection. If too many refusals are in progress, it only closes.
     fn refuse(&self, mut stream: TcpStream) {
         self.refused.increment(1);
         let Ok(permit) = Arc::clone(&self.telling).try_acquire_owned() else {
@@ -180,8 +180,8 @@ impl Crowded {
     }
 }
 
-/// Tells a client that there is no room, and takes what it has sent meanwhile: a close with unread
-/// bytes would take the answer away from it.
+/// Sends the 503, and reads what the client has sent. Closing with unread input would reset the
+/// connection and discard the response.
 async fn tell(stream: &mut TcpStream) -> io::Result<()> {
     let text = "All connections of this node are busy: try again soon, or use another master\n";
     let length = text.len();
@@ -196,7 +196,7 @@ async fn tell(stream: &mut TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Counts a connection while it lives.
+/// Counts a connection in a gauge until it is dropped.
 struct Open(Gauge);
 
 impl Open {
@@ -229,16 +229,16 @@ async fn connection<H, F>(
     if let Ok(local) = stream.local_addr() {
         seat.pace().set_local(local);
     }
-    // On the heap, since a connection has room for one answer in itself, idle or not.
+    // Boxed, or every idle connection would reserve memory for a handler's future.
     let answer = move |request| Box::pin(handler(from, request));
     match https {
-        // On the heap, so that plain connections do not have room for a handshake.
+        // Boxed, so that plain connections reserve no memory for a TLS handshake.
         Some(https) => Box::pin(https.serve(stream, seat, answer)).await,
         None => converse(stream, seat, answer).await,
     }
 }
 
-/// Answers the requests of one connection until it ends or has to go.
+/// Serves the requests of one connection until it closes or is evicted.
 async fn converse<S, A, F>(stream: S, seat: &Seat, answer: A)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -263,7 +263,7 @@ where
                 tokio::task::yield_now().await;
             }
             let next = match reply.status() {
-                // The connection is somebody else's from here on, who knows when it is to end.
+                // After an upgrade, the handler owns the connection and its timeouts.
                 StatusCode::SWITCHING_PROTOCOLS => Phase::Busy,
                 _ => Phase::Sending,
             };
@@ -284,7 +284,7 @@ where
     }
 }
 
-/// The answer to a request that came when its connection had just been told to go.
+/// The response to a request that arrived just after its connection was evicted.
 fn evicted() -> Reply {
     let why = "This node has too many connections: connect again";
     let mut reply = reply::text(StatusCode::SERVICE_UNAVAILABLE, why);
@@ -293,11 +293,11 @@ fn evicted() -> Reply {
     reply
 }
 
-/// A body whose end is the end of its request.
+/// A response body that advances the connection's phase when it ends.
 struct Told {
     body: ReplyBody,
     pace: Arc<Pace>,
-    /// What the connection does then.
+    /// The connection's phase after the body.
     next: Phase,
 }
 
@@ -327,8 +327,8 @@ impl Drop for Told {
     }
 }
 
-/// A client that is gone or does not read must not hold a connection for ever: hyper has no time
-/// limit for writing, so the kernel's does it.
+/// Sets the socket options. hyper has no write timeout, so the kernel's timeout frees the
+/// connection of a client that has vanished or stopped reading.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let unread = u32::try_from(limits::TCP_UNREAD.as_millis()).unwrap_or(u32::MAX);

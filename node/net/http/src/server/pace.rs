@@ -1,7 +1,7 @@
-//! What a connection is doing, since when, and how long it may go on with it.
+//! Tracks the phase of a connection, and enforces each phase's timeout.
 //!
-//! The connection's own task turns the pace as requests come and go; the listener looks at it to
-//! find the connection that has waited longest. No lock is taken and no timer is set per request.
+//! The connection's task advances the phase. The listener reads it to find the connection that has
+//! waited longest. Neither takes a lock or sets a timer per request.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,39 +16,39 @@ use tokio::time::{Duration, Instant, Sleep};
 
 use crate::limits;
 
-/// What is answered to a head that does not come to its end.
+/// The response to request headers that do not complete in time.
 const TOO_SLOW: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
-/// How hyper answers what it cannot read: without a word, and before any handler could say one.
+/// hyper's response to a malformed request. It has no message, and is sent before any handler runs.
 const MUTE: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 0\r\n";
-/// What is answered in its place.
+/// The response that replaces it.
 const MALFORMED: &[u8] = b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\n\
     content-type: text/plain; charset=utf-8\r\ncontent-length: 136\r\n\r\n\
     The request line or a header is malformed. In a path or a query, characters such as '<' are written as \
     percent escapes, '%3C' for this.\n";
 
 tokio::task_local! {
-    /// The pace of the connection whose request is being answered.
+    /// The state of the current request's connection.
     static CURRENT: Arc<Pace>;
 }
 
-/// What a connection is doing.
+/// The phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It is new and has to bring its first head.
+    /// Newly accepted, and waiting for its first request.
     New,
-    /// Nothing of the next head has come.
+    /// Between requests.
     Idle,
-    /// A part of a head has come.
+    /// Part of the request headers has arrived.
     Head,
-    /// The head has come, and the handler waits for the body.
+    /// The headers have arrived, and the handler waits for the body.
     Body,
-    /// A request is being answered.
+    /// A handler is running.
     Busy,
-    /// The answer is made, and its last bytes are not sent so far.
+    /// The response is complete, but not yet fully sent.
     Sending,
-    /// It was told to go, since others need its place.
+    /// The connection must close to free its slot.
     Evicted,
 }
 
@@ -63,7 +63,7 @@ impl Phase {
         Phase::Evicted,
     ];
 
-    /// How long it may last; what has no end here is bounded by whoever answers.
+    /// The phase's timeout. In phases without one, the handler is responsible for the limit.
     fn patience(self) -> Option<Duration> {
         match self {
             Phase::New | Phase::Head => Some(limits::HTTP_HEAD),
@@ -72,7 +72,7 @@ impl Phase {
         }
     }
 
-    /// Whether the connection waits for its client, so that ending it ends nothing else.
+    /// Whether the connection is waiting for its client, so that closing it aborts no work.
     fn waits(self) -> bool {
         match self {
             Phase::New | Phase::Idle | Phase::Head | Phase::Body => true,
@@ -81,10 +81,10 @@ impl Phase {
     }
 }
 
-/// The pace of one connection.
+/// The phase of one connection, and when it began.
 #[derive(Debug)]
 pub struct Pace {
-    /// When the listener began to listen.
+    /// When the listener started.
     base: Instant,
     /// Milliseconds since the base, times eight, plus the phase.
     state: AtomicU64,
@@ -98,7 +98,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Of a connection that was just accepted.
+    /// The state of a newly accepted connection.
     pub fn new(base: Instant) -> Pace {
         let pace = Pace {
             base,
@@ -113,7 +113,7 @@ impl Pace {
         pace
     }
 
-    /// Of the connection whose request is being answered.
+    /// The state of the current request's connection.
     pub(super) fn current() -> Option<Arc<Pace>> {
         CURRENT.try_with(Arc::clone).ok()
     }
@@ -147,7 +147,7 @@ impl Pace {
         self.is_held() && matches!(self.now().0, Phase::Body | Phase::Busy)
     }
 
-    /// A phase that begins now; what nobody asks the beginning of has none.
+    /// Encodes a phase that starts now. Only waiting phases record their start time.
     fn packed(&self, phase: Phase) -> u64 {
         let since = match phase.waits() {
             true => Instant::now().saturating_duration_since(self.base),
@@ -162,12 +162,12 @@ impl Pace {
         (phase, self.base + Duration::from_millis(state >> 3))
     }
 
-    /// What it is doing, and since when.
+    /// The current phase and its start time.
     fn now(&self) -> (Phase, Instant) {
         self.unpacked(self.state.load(Ordering::Relaxed))
     }
 
-    /// Goes over to another phase; false if it was evicted before.
+    /// Enters a phase. Returns false if the connection has been evicted.
     pub fn turn(&self, phase: Phase) -> bool {
         let next = self.packed(phase);
         let turned = self
@@ -178,26 +178,26 @@ impl Pace {
         turned.is_ok()
     }
 
-    /// Bytes came.
+    /// Records that bytes have arrived.
     fn heard(&self) {
         let state = self.state.load(Ordering::Relaxed);
         let head = match self.unpacked(state).0 {
             Phase::Idle | Phase::Sending => self.packed(Phase::Head),
-            // The time of the first head runs from the start.
+            // The timeout of the first request's headers runs from the accept.
             Phase::New => state - Phase::New as u64 + Phase::Head as u64,
             Phase::Head | Phase::Body | Phase::Busy | Phase::Evicted => return,
         };
-        // Only an eviction can come between, and that one stays.
+        // Only an eviction can race with this, and it takes precedence.
         let _heard = self
             .state
             .compare_exchange(state, head, Ordering::AcqRel, Ordering::Relaxed);
     }
 
-    /// All bytes so far are sent.
+    /// Records that all output has been flushed.
     fn sent(&self) {
         let state = self.state.load(Ordering::Relaxed);
         if self.unpacked(state).0 == Phase::Sending {
-            // Bytes that come between are of the next head, and that one stays.
+            // If bytes of the next request arrive meanwhile, `Head` takes precedence.
             let idle = self.packed(Phase::Idle);
             let _sent =
                 self.state
@@ -205,7 +205,7 @@ impl Pace {
         }
     }
 
-    /// When the phase is over at the latest.
+    /// When the current phase times out.
     fn deadline(&self) -> Option<Instant> {
         let (phase, since) = self.now();
         let patience = phase
@@ -214,14 +214,15 @@ impl Pace {
         patience.map(|patience| since + patience)
     }
 
-    /// Since when it waits for its client, as something to compare and to evict by.
+    /// Since when the connection has waited for its client, as a token for ordering and for
+    /// [`Pace::evict`].
     pub fn waiting(&self) -> Option<Waiting> {
         let state = self.state.load(Ordering::Acquire);
         let (phase, _) = self.unpacked(state);
         (phase.waits() && !self.is_held()).then_some(Waiting(state))
     }
 
-    /// Tells it to go, unless it has stopped waiting or waits for something else meanwhile.
+    /// Evicts the connection, unless its state has changed since `waiting` was read.
     pub fn evict(&self, waiting: Waiting) -> bool {
         let evicted = self.packed(Phase::Evicted);
         let swapped =
@@ -233,26 +234,26 @@ impl Pace {
         swapped.is_ok()
     }
 
-    /// Comes back once it is evicted.
+    /// Completes when the connection is evicted.
     pub async fn evicted(&self) {
         self.evicted.notified().await;
     }
 }
 
-/// Since when a connection waits: the smaller, the longer.
+/// The start of a connection's wait. A smaller value has waited longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Waiting(u64);
 
-/// Answers a request as part of the connection with this pace.
+/// Runs a handler with this connection as the current one.
 pub async fn with<F: Future>(pace: Arc<Pace>, answering: F) -> F::Output {
     CURRENT.scope(pace, answering).await
 }
 
-/// Waits for a body as part of the connection that the caller answers; while it does, the connection
-/// may be evicted, and the caller is then dropped.
+/// Awaits a body on the current connection. Meanwhile the connection may be evicted, which drops
+/// the caller.
 pub async fn body<F: Future>(reading: F) -> F::Output {
     tokio::pin!(reading);
-    // Most bodies come together with their heads.
+    // Most bodies arrive together with their headers.
     let at_once = std::future::poll_fn(|context| {
         Poll::Ready(match reading.as_mut().poll(context) {
             Poll::Ready(read) => Some(read),
@@ -262,7 +263,7 @@ pub async fn body<F: Future>(reading: F) -> F::Output {
     if let Some(read) = at_once.await {
         return read;
     }
-    // Outside of a connection, in a test for instance, there is nothing to turn.
+    // Outside a connection, such as in a test, there is no phase to change.
     let turn = |phase| CURRENT.try_with(|pace| pace.turn(phase));
     let _turned = turn(Phase::Body);
     let read = reading.await;
@@ -270,12 +271,12 @@ pub async fn body<F: Future>(reading: F) -> F::Output {
     read
 }
 
-/// A stream that ends with an error once its connection's phase has taken too long.
+/// A stream that fails when its connection's phase times out.
 #[derive(Debug)]
 pub struct Paced<S> {
     stream: S,
     pace: Arc<Pace>,
-    /// Often earlier than the deadline of the phase, since it is set again only when it goes off.
+    /// It often fires before the phase's deadline, because it is reset lazily.
     timer: Pin<Box<Sleep>>,
     /// The end of the stream was withheld from the reader until its request is answered.
     is_end_withheld: bool,
@@ -284,7 +285,7 @@ pub struct Paced<S> {
 }
 
 impl<S> Paced<S> {
-    /// Bounds a stream.
+    /// Applies a connection's timeouts to a stream.
     pub fn new(stream: S, pace: Arc<Pace>) -> Paced<S> {
         let timer = Box::pin(tokio::time::sleep(limits::HTTP_HEAD));
         Paced {
@@ -306,10 +307,10 @@ impl<S> Paced<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Paced<S> {
-    /// Nothing came: for how long may nothing come?
+    /// Called when a read is pending. Ready once the phase has timed out.
     ///
-    /// The timer runs in phases without an end too: hyper, which has asked for bytes while it answers,
-    /// does not ask again when it is done, so it has to be woken to come by here.
+    /// The timer also runs in phases without a timeout. hyper polls for input during a request and
+    /// not again after the response, so it must be woken to notice the idle timeout.
     fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
             let deadline = self.pace.deadline();
@@ -353,7 +354,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Paced<S> {
                     return Poll::Pending;
                 }
                 if own.pace.now().0 == Phase::Head {
-                    // Whoever does not take it gets no second one.
+                    // Best effort: a partial write is not continued.
                     let _told = Pin::new(&mut own.stream).poll_write(context, TOO_SLOW);
                 }
                 Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
@@ -370,7 +371,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Paced<S> {
     ) -> Poll<io::Result<usize>> {
         if bytes.starts_with(MUTE) {
             let told = Pin::new(&mut self.stream).poll_write(context, MALFORMED);
-            // Whoever does not take it gets no second one.
+            // Best effort: a partial write is not continued.
             return told.map_ok(|_| bytes.len());
         }
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);

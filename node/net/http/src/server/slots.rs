@@ -1,4 +1,4 @@
-//! The places for the connections of one listener, and who loses theirs when all are taken.
+//! The connection slots of a listener, and eviction when all are in use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,10 +7,10 @@ use tokio::time::Instant;
 
 use super::pace::{Pace, Waiting};
 
-/// One of so many connections at most is evicted at once.
+/// At most one in this many connections is evicted at a time.
 const BATCH: usize = 64;
 
-/// The places of one listener.
+/// The connection slots of one listener.
 #[derive(Debug)]
 pub struct Seats {
     base: Instant,
@@ -24,16 +24,16 @@ struct Taken {
     paces: BTreeMap<u64, Arc<Pace>>,
 }
 
-/// What became of a connection that came.
+/// The result of requesting a slot.
 #[derive(Debug)]
 pub enum Entry {
-    /// It has a place, for which so many connections that had waited longest for their clients went.
+    /// A slot, and the number of waiting connections that were evicted for it.
     Seated(Seat, usize),
-    /// All places are taken by connections that are being answered.
+    /// All slots belong to connections that are busy with a request.
     Full,
 }
 
-/// A place; given back when dropped.
+/// A connection slot, which is released when dropped.
 #[derive(Debug)]
 pub struct Seat {
     seats: Arc<Seats>,
@@ -42,7 +42,7 @@ pub struct Seat {
 }
 
 impl Seats {
-    /// So many places.
+    /// Creates `limit` slots.
     pub fn new(limit: usize) -> Arc<Seats> {
         Arc::new(Seats {
             base: Instant::now(),
@@ -55,7 +55,7 @@ impl Seats {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Finds a place for a connection that was just accepted.
+    /// Finds a slot for a newly accepted connection.
     pub fn enter(self: &Arc<Seats>) -> Entry {
         let mut taken = self.taken();
         let mut evicted = 0;
@@ -79,8 +79,8 @@ impl Seats {
 }
 
 impl Taken {
-    /// Evicts who has waited longest for its client, and a few after it: looking through all of them
-    /// for each that comes would make a crowd costly.
+    /// Evicts the connections that have waited longest for their clients. It evicts a batch,
+    /// because a full scan for each new connection would be slow under load.
     fn make_room(&mut self) -> usize {
         let mut waiting: Vec<(Waiting, u64)> = self
             .paces
@@ -91,7 +91,7 @@ impl Taken {
         waiting.truncate((self.paces.len() / BATCH).max(1));
         let mut evicted = 0;
         for (since, number) in waiting {
-            // Whoever has become busy meanwhile stays.
+            // A connection that has become busy meanwhile is kept.
             if self.paces[&number].evict(since) {
                 self.paces.remove(&number);
                 evicted += 1;
@@ -102,7 +102,7 @@ impl Taken {
 }
 
 impl Seat {
-    /// The pace of the connection that sits here.
+    /// The state of the connection in this slot.
     pub fn pace(&self) -> &Arc<Pace> {
         &self.pace
     }

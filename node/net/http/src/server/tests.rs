@@ -1,4 +1,4 @@
-//! Time and places, over connections in memory and a clock that moves by itself.
+//! Tests timeouts and connection slots, with in-memory connections and a paused clock.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -14,12 +14,12 @@ const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\n\r\n";
 /// A client of a served connection.
 struct Client {
     stream: DuplexStream,
-    /// Ends with the server's side.
+    /// Finishes when the server's side closes.
     served: tokio::task::JoinHandle<()>,
 }
 
 impl Client {
-    /// Dials in; every request is answered by `answer`.
+    /// Connects to a server that handles every request with `answer`.
     fn dial<F>(seats: &Arc<Seats>, answer: fn(Request<Incoming>) -> F) -> Client
     where
         F: Future<Output = Reply> + Send + 'static,
@@ -36,7 +36,7 @@ impl Client {
         Client::dial(&Seats::new(1), well)
     }
 
-    /// One whole request and its answer.
+    /// Sends one request and reads its response.
     async fn ask(&mut self) {
         self.stream.write_all(REQUEST).await.expect("it is open");
         let mut answer = vec![0; 4096];
@@ -44,7 +44,7 @@ impl Client {
         assert!(answer[..length].starts_with(b"HTTP/1.1 200"), "{length}");
     }
 
-    /// Whatever the server still says before it closes.
+    /// Reads everything that the server sends until it closes.
     async fn last_words(mut self) -> String {
         let mut said = Vec::new();
         self.stream.read_to_end(&mut said).await.expect("it closes");
@@ -58,12 +58,12 @@ async fn well(_request: Request<Incoming>) -> Reply {
     reply::text(StatusCode::OK, "well")
 }
 
-/// Lets time pass, once everybody has done what there is to do.
+/// Advances the paused clock, once all tasks are idle.
 async fn pass(time: Duration) {
     tokio::time::sleep_until(Instant::now() + time).await;
 }
 
-/// Whether the time since is this, give or take what a timer rounds.
+/// Asserts the elapsed time, allowing for the timer's rounding.
 fn about(since: Instant, expected: Duration) {
     let passed = since.elapsed();
     let slack = Duration::from_millis(5);
