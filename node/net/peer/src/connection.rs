@@ -1,4 +1,4 @@
-//! One open peer connection: frames out in batches, frames in one by one, both bounded in size.
+//! An open peer connection. Frames are written in batches and read one by one, with size limits.
 
 use std::io;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::transport::Transport;
 /// The most that framing adds to a payload: its length, a protobuf tag and a varint.
 const FRAMING_BYTES: usize = 4 + 1 + 4;
 
-/// Why nothing more comes from a connection.
+/// Why a connection cannot be read any further.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// A frame is too long, or no frame at all. Nothing that follows it means anything.
+    /// A frame is too long or invalid, so the rest of the stream cannot be parsed.
     #[error("a frame is malformed")]
     Malformed,
     /// The connection broke.
@@ -33,7 +33,7 @@ pub enum ReadError {
 /// A connection whose handshake is done.
 #[derive(Debug)]
 pub struct Connection {
-    /// Who is at the other end.
+    /// The identity of the remote node.
     pub peer: PeerIdentity,
     /// What it carries.
     pub purpose: Purpose,
@@ -74,10 +74,10 @@ impl Connection {
         self.reader.stream.revoke_when(reason);
     }
 
-    /// The same connection, watched by the runtime that this is called on: another one would have to wake it.
+    /// Moves the connection to the current runtime, which avoids wake-ups across threads.
     ///
     /// # Errors
-    /// The kernel refuses.
+    /// The socket cannot be registered.
     pub fn on_this_runtime(self) -> io::Result<Connection> {
         self.reader.stream.move_to_this_runtime()?;
         Ok(self)
@@ -107,10 +107,10 @@ impl Connection {
         M::decode(payload).map_err(|_| ReadError::Malformed)
     }
 
-    /// The bare connection, for what is no frames.
+    /// Returns the raw stream, for traffic without frames.
     ///
     /// # Errors
-    /// More was read than frames.
+    /// The read buffer still holds unread bytes.
     pub fn into_stream(mut self) -> io::Result<Stream> {
         if !self.reader.buffer.is_empty() {
             return Err(io::ErrorKind::InvalidData.into());
@@ -159,7 +159,7 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// The next payload; `None` once the other side closed in good order. Safe to cancel.
+    /// The next payload, or `None` after the peer has closed cleanly. Safe to cancel.
     ///
     /// # Errors
     /// [`ReadError`]; nothing more can be read then.
@@ -174,8 +174,8 @@ impl FrameReader {
     }
 }
 
-/// The next frame: what follows its length of four bytes, big end first. What was read beyond it
-/// stays in the buffer, so cancelling loses nothing.
+/// Reads the next frame, which has a four-byte big-endian length prefix. Extra bytes stay in the
+/// buffer, so cancelling loses nothing.
 pub(super) async fn next_frame(
     stream: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
@@ -194,7 +194,7 @@ pub(super) async fn next_frame(
             }
             missing = 4 + length - buffer.len();
         }
-        // Memory follows what arrives, not what is announced.
+        // Grow the buffer with the received data, not by the announced length.
         buffer.reserve(missing.clamp(4 * 1024, limits::PEER_READ_BYTES));
         if stream.read_buf(buffer).await? == 0 {
             return match buffer.is_empty() {
@@ -222,10 +222,10 @@ impl Drop for FrameWriter {
 }
 
 impl FrameWriter {
-    /// Writes all payloads as one piece. Not safe to cancel.
+    /// Writes all payloads in one write. Not safe to cancel.
     ///
     /// # Errors
-    /// The connection broke; how much of it arrived is not known.
+    /// The connection broke. Any part of the data may have arrived.
     pub async fn write(&mut self, payloads: &mut Vec<Bytes>) -> io::Result<()> {
         let count = payloads.len() as u64;
         // A master has thousands of connections, so none keeps a buffer between writes.
@@ -265,7 +265,7 @@ pub(super) fn put(buffer: &mut BytesMut, message: &impl Message) {
         .expect("the buffer has room for its own frame");
 }
 
-/// Small frames go out at once, and a peer that is gone without a word is noticed.
+/// Disables Nagle's algorithm, and sets the timeouts that detect a dead peer.
 pub fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let unread = u32::try_from(limits::PEER_UNREAD.as_millis()).unwrap_or(u32::MAX);

@@ -23,21 +23,21 @@ use crate::tls::{self, Anchor, ConnectError};
 use crate::transport::{Socket, Transport};
 use crate::{Proxy, Uplink, admission, limits};
 
-/// Why there is no connection.
+/// Why a dial failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
     /// The name has no address, or nothing listens there.
     #[error("{to} cannot be reached: {error}")]
     Unreachable {
-        /// Where to.
+        /// The dialled address.
         to: HostPort,
-        /// Why.
+        /// The underlying error.
         error: io::Error,
     },
-    /// It took too long.
+    /// The dial timed out.
     #[error("{to} did not answer within {} s", .limit.as_secs())]
     TooSlow {
-        /// Where to.
+        /// The dialled address.
         to: HostPort,
         /// How long the dialer waited.
         limit: Duration,
@@ -45,7 +45,7 @@ pub enum DialError {
     /// The listener refused the connection.
     #[error("{to} refused: {why}")]
     Refused {
-        /// Where to.
+        /// The dialled address.
         to: HostPort,
         /// The listener's message.
         why: String,
@@ -53,9 +53,9 @@ pub enum DialError {
     /// The listener's certificate or handshake is not acceptable.
     #[error("{to} is not a valid peer: {error}")]
     Handshake {
-        /// Where to.
+        /// The dialled address.
         to: HostPort,
-        /// Why.
+        /// What is wrong with it.
         error: HandshakeError,
     },
 }
@@ -64,7 +64,7 @@ pub enum DialError {
 /// A remote site reaches a master through a relay if it must.
 ///
 /// # Errors
-/// [`DialError`] says why not; nothing is left open.
+/// A [`DialError`]. No socket stays open.
 pub async fn dial(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Connection, DialError> {
     let anchor = me.trust.clone().map(Anchor::Store);
     let Some(uplink) = me.uplink.as_ref().filter(|it| it.gateways.can_relay(to)) else {
@@ -106,7 +106,7 @@ pub(crate) async fn connect(source: Option<IpAddr>, to: &HostPort) -> io::Result
 /// is a master under the CA whose SubjectPublicKeyInfo has the SHA-256 digest `ca_pin`, or under a successor of it.
 ///
 /// # Errors
-/// [`DialError`] says why not; nothing is left open.
+/// A [`DialError`]. No socket stays open.
 pub async fn dial_enroll(
     to: &HostPort,
     ca_pin: &[u8],
@@ -159,7 +159,7 @@ impl<'a> Dial<'a> {
     }
 
     async fn run(self, anchor: Option<Anchor>) -> Result<Connection, DialError> {
-        // On the heap, or every task that dials would keep room for a TLS handshake.
+        // Boxed, or every task that dials would reserve memory for a TLS handshake.
         let opening = Box::pin(self.open(anchor));
         // A machine that enrolls may be in a remote site.
         let limit = match self.me.uplink.is_some() || self.purpose == Purpose::Enroll {

@@ -1,12 +1,11 @@
-//! What travels on a peer connection: `prost` frames of our own, each after its length.
+//! The wire format of a peer connection: length-prefixed `prost` messages.
 //!
-//! What deliberately does not live here: the meaning of payloads. Each purpose has an encoding of
-//! its own, read by whoever gets the payload.
+//! Payloads are opaque here. Each purpose has its own encoding, which the receiver decodes.
 
 use bytes::Bytes;
 use shoal_api::Protocol;
 
-/// Tells our handshake from garbage that happens to be valid protobuf.
+/// Distinguishes a handshake from other data that happens to be valid protobuf.
 pub const MAGIC: u32 = 0x5348_4f41;
 /// The newest protocol that this version speaks.
 pub const PROTOCOL_MAX: u32 = Protocol::NEWEST.0;
@@ -23,28 +22,28 @@ pub struct Handshake {
     /// The newest protocol spoken.
     #[prost(uint32, tag = "3")]
     pub protocol_max: u32,
-    /// 16 bytes, or none for a node that belongs to no cluster.
+    /// The cluster id: 16 bytes, or empty if the node has no cluster.
     #[prost(bytes = "bytes", tag = "4")]
     pub cluster: Bytes,
-    /// 16 bytes.
+    /// The node id: 16 bytes.
     #[prost(bytes = "bytes", tag = "5")]
     pub node: Bytes,
-    /// From 1.
+    /// The node's generation, starting at 1.
     #[prost(uint64, tag = "6")]
     pub generation: u64,
-    /// 0 for a node that is no master.
+    /// The Raft id, or 0 if the node is not a master.
     #[prost(uint64, tag = "7")]
     pub raft_id: u64,
     /// Bits of [`shoal_host::roles::NodeRoles`].
     #[prost(uint32, tag = "8")]
     pub roles: u32,
-    /// For authentication; empty.
+    /// Reserved for authentication; always empty.
     #[prost(bytes = "bytes", tag = "9")]
     pub auth: Bytes,
-    /// What the dialer wants; see [`shoal_auth::purpose::Purpose`].
+    /// The connection's purpose; see [`shoal_auth::purpose::Purpose`].
     #[prost(uint32, tag = "10")]
     pub purpose: u32,
-    /// The node's label, for people.
+    /// The node's name.
     #[prost(string, tag = "11")]
     pub name: String,
     /// Whether the node is in a remote site.
@@ -59,18 +58,18 @@ pub struct Handshake {
 /// The listener's answer to a handshake.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Answer {
-    /// One of them.
+    /// The listener's decision.
     #[prost(oneof = "AnswerBody", tags = "1, 2, 3")]
     pub body: Option<AnswerBody>,
 }
 
-/// Yes or no.
+/// Whether the listener accepts, refuses or relays the connection.
 #[derive(Clone, PartialEq, Eq, prost::Oneof)]
 pub enum AnswerBody {
     /// The listener's own handshake.
     #[prost(message, tag = "1")]
     Welcome(Handshake),
-    /// Why not, for people.
+    /// The reason for the refusal.
     #[prost(string, tag = "2")]
     Refused(String),
     /// The TCP connection leads to the wanted master from here on, and a new handshake follows.

@@ -1,4 +1,4 @@
-//! The target of the fuzzer for the peer port: what a connection carries from its first byte on.
+//! The fuzz target for the peer port, which covers a connection from its first byte.
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -33,7 +33,7 @@ fn me(node: u128) -> Identity {
     }
 }
 
-/// The frames in pieces of a stream, and whether it ended in good order.
+/// Reads the frames of a stream that arrives in pieces. Also returns whether it ended cleanly.
 fn frames(pieces: &[&[u8]], limit: usize) -> (Vec<Bytes>, bool) {
     let mut stream = pieces.to_vec();
     stream.reverse();
@@ -51,7 +51,7 @@ fn frames(pieces: &[&[u8]], limit: usize) -> (Vec<Bytes>, bool) {
     }
 }
 
-/// Pieces that arrive one at a time, the last one first.
+/// A reader that returns one piece per read, starting with the last in the list.
 #[derive(Debug)]
 pub struct Pieces<'a>(pub Vec<&'a [u8]>);
 
@@ -73,8 +73,8 @@ impl tokio::io::AsyncRead for Pieces<'_> {
     }
 }
 
-/// What somebody sends to the peer port, or answers from there. Says whether the first frame was
-/// acceptable; panics if a promise is broken.
+/// Fuzzes the input of a listener or a dialer. Returns whether the first frame was accepted, and
+/// panics if an invariant is violated.
 pub fn peer_frames(input: &[u8]) -> bool {
     let whole = frames(&[input], limits::PEER_FRAME_BYTES);
     let pieces: Vec<&[u8]> = input.chunks(5).collect();
@@ -109,7 +109,7 @@ pub fn peer_frames(input: &[u8]) -> bool {
     acceptable.any(|handshake| identity::read(&me, &handshake).is_ok())
 }
 
-/// What both sides send.
+/// The seed corpus: valid streams from both sides.
 pub fn peer_streams() -> Vec<Vec<u8>> {
     let handshake = me(2).handshake(Purpose::Session);
     let mut dialled = BytesMut::new();

@@ -1,4 +1,4 @@
-//! Who is at the ends of a peer connection, and what a connection is for.
+//! The identities at both ends of a peer connection, and the validation of handshakes.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,18 +13,18 @@ use crate::level::SharedLevel;
 use crate::methods::{self, Proof};
 use crate::uplink::Uplink;
 
-/// This node, as it introduces itself. Cheap to clone.
+/// This node's identity in handshakes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Which node.
+    /// The node's id.
     pub node: NodeId,
-    /// Its life.
+    /// The node's generation.
     pub generation: Generation,
-    /// Its voter id, if it is a master.
+    /// Its Raft id, if it is a master.
     pub raft: Option<RaftId>,
-    /// What it is.
+    /// Its roles.
     pub roles: NodeRoles,
-    /// Its label.
+    /// Its name.
     pub name: Name,
     /// Its cluster, once it has one.
     pub cluster: Arc<OnceLock<ClusterId>>,
@@ -81,18 +81,18 @@ fn bits_of(bytes: &Bytes) -> Option<u128> {
     Some(u128::from_be_bytes(bytes.as_ref().try_into().ok()?))
 }
 
-/// The node at the other end, as it introduced itself.
+/// The remote node's identity, from its handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerIdentity {
-    /// Which node.
+    /// The node's id.
     pub node: NodeId,
-    /// Its life.
+    /// The node's generation.
     pub generation: Generation,
-    /// Its voter id, if it says to be a master.
+    /// Its Raft id, if it claims to be a master.
     pub raft: Option<RaftId>,
-    /// What it says to be.
+    /// The roles that it claims.
     pub roles: NodeRoles,
-    /// Its label; empty if it is no valid name.
+    /// Its name. `None` if the name is invalid.
     pub name: Option<Name>,
     /// Its cluster, if it has one.
     pub cluster: Option<ClusterId>,
@@ -110,35 +110,35 @@ pub struct PeerIdentity {
 /// Why a handshake is refused. The connection is closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandshakeError {
-    /// It is not ours, or makes no sense.
+    /// The handshake is not Shoal's, or has invalid fields.
     #[error("the handshake is malformed")]
     Malformed,
-    /// No common version.
+    /// The nodes have no protocol version in common.
     #[error(
         "the peer speaks protocols {min} to {max}, this node {oldest} to {PROTOCOL_MAX}; upgrade the older node"
     )]
     Protocol {
-        /// The oldest of the peer.
+        /// The peer's oldest protocol.
         min: u32,
-        /// The newest of the peer.
+        /// The peer's newest protocol.
         max: u32,
         /// The oldest that this node accepts.
         oldest: u32,
     },
-    /// Two clusters that must not mix.
+    /// The nodes belong to different clusters.
     #[error("the peer belongs to cluster {theirs}, this node to {ours}")]
     OtherCluster {
-        /// Of the peer.
+        /// The peer's cluster.
         theirs: ClusterId,
-        /// Of this node.
+        /// This node's cluster.
         ours: ClusterId,
     },
     /// Its role does not allow the purpose.
     #[error("a node with the roles {roles} may not open a connection for {purpose} to this node")]
     NotAllowed {
-        /// Of the peer.
+        /// The peer's roles.
         roles: NodeRoles,
-        /// What it wanted.
+        /// The requested purpose.
         purpose: Purpose,
     },
     /// Too many connections are open already.
@@ -231,7 +231,7 @@ impl HandshakeError {
 /// Reads a handshake and checks what does not depend on roles.
 ///
 /// # Errors
-/// [`HandshakeError`] says what is wrong with it.
+/// A [`HandshakeError`] if it is malformed or incompatible.
 pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, HandshakeError> {
     if handshake.magic != MAGIC || handshake.generation == 0 {
         return Err(HandshakeError::Malformed);
@@ -274,7 +274,7 @@ pub fn read(me: &Identity, handshake: &Handshake) -> Result<PeerIdentity, Handsh
 pub mod tests {
     use super::*;
 
-    /// A made-up node.
+    /// An identity for tests.
     pub fn identity(node: u128, roles: NodeRoles, cluster: Option<u128>) -> Identity {
         let id = Arc::new(OnceLock::new());
         if let Some(cluster) = cluster {

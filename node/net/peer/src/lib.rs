@@ -1,8 +1,7 @@
-//! The peer port: Raft, forwarding and agent sessions between nodes, behind one handshake and,
-//! in a TLS cluster, mutual TLS.
+//! The peer port: Raft, forwarding and agent sessions between nodes, behind one handshake and, in a
+//! TLS cluster, mutual TLS.
 //!
-//! What deliberately does not live here: the meaning of payloads, and any decision that rests on
-//! them. A connection is accepted, refused or broken; that is all.
+//! This crate only accepts, refuses and carries connections. It does not interpret their payloads.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

@@ -1,8 +1,7 @@
-//! A standing connection to one other master: dialled again whenever it breaks, fed by a bounded
-//! queue whose overflow is dropped and counted.
+//! A persistent connection to another master. It reconnects when it breaks, and drops and counts
+//! the messages that overflow its queue.
 //!
-//! What deliberately does not live here: any promise of delivery. Raft and forwarding both send
-//! again what matters.
+//! Delivery is not guaranteed. Raft and forwarding resend their own messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +20,14 @@ use crate::dialer::dial;
 use crate::identity::Identity;
 use crate::limits;
 
-/// What a link tells.
+/// An event that a link reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
     /// The connection to that master broke.
     Broken(RaftId),
 }
 
-/// The sending end of a link. The link ends when all of them are gone.
+/// The sending end of a link. The link closes when it is dropped.
 #[derive(Clone, Debug)]
 pub struct Link {
     queue: mpsc::Sender<Bytes>,
@@ -78,12 +77,12 @@ impl Link {
         }
     }
 
-    /// Where it leads.
+    /// The link's destination.
     pub fn to(&self) -> &HostPort {
         &self.to
     }
 
-    /// Whether nothing is sent by it any more, which only a bug brings about.
+    /// Whether the link's task has exited, which only a bug can cause.
     pub fn has_ended(&self) -> bool {
         self.queue.is_closed()
     }
@@ -95,7 +94,8 @@ impl Link {
         }
     }
 
-    /// The same for a message between a framework and an executor, which may be long.
+    /// Like [`Link::send`], for a message between a framework and an executor, which also counts
+    /// against a byte limit.
     pub fn send_words(&self, payload: Bytes) {
         match self.words.hold(payload) {
             Some(payload) => self.send(payload),
@@ -103,7 +103,7 @@ impl Link {
         }
     }
 
-    /// Dials at once if it waits to dial again: the other side is known to be back.
+    /// Skips the pause before the next reconnect, because the peer is known to be back.
     pub fn hurry(&self) {
         self.retry.notify_one();
     }
@@ -132,8 +132,8 @@ impl LinkTask {
                     open.increment(1.0);
                     let ended = self.pump(connection).await;
                     open.decrement(1.0);
-                    // A full receiver means that the machine is ending or far behind; it will
-                    // notice the silence by itself.
+                    // If the channel is full, the state machine is stopping or far behind, and a
+                    // timeout detects the failure.
                     let _unheard = self.events.try_send(LinkEvent::Broken(self.peer));
                     if ended {
                         return;
@@ -153,7 +153,7 @@ impl LinkTask {
         }
     }
 
-    /// Dials once; what is to be sent waits meanwhile.
+    /// Dials once. Messages stay queued meanwhile.
     async fn connect(&self) -> Result<Connection, String> {
         let dialled = dial(&self.me, &self.to, self.purpose).await;
         let connection = dialled.map_err(|error| error.to_string())?;
@@ -163,7 +163,7 @@ impl LinkTask {
         }
     }
 
-    /// Sends until the connection breaks; true if the link is to end.
+    /// Sends until the connection breaks. Returns true if the link was dropped.
     async fn pump(&mut self, connection: Connection) -> bool {
         let Connection {
             mut reader,
@@ -182,14 +182,15 @@ impl LinkTask {
                         return false;
                     }
                 }
-                // The other side says nothing here, so whatever is read is the end.
+                // The peer sends nothing on this connection, so any read result means that it has
+                // ended.
                 _ = reader.next() => return false,
             }
         }
     }
 
-    /// Waits before the next attempt; what is to be sent is old by then and dropped. True if the
-    /// link is to end.
+    /// Waits before the next attempt, and discards queued messages, which would be stale. Returns
+    /// true if the link was dropped.
     async fn rest(&mut self, pause: Duration) -> bool {
         let sleep = tokio::time::sleep(pause);
         tokio::pin!(sleep);

@@ -16,10 +16,10 @@ use crate::limits;
 use crate::relay::Relay;
 use crate::slots::{Slot, Slots};
 
-/// Accepts until `stop` is set, and hands connections on whose handshake is done.
+/// Accepts until `stop` is set, and forwards each connection after its handshake.
 ///
-/// Handshakes are bounded in number and time; a receiver that is full holds them up, which is the
-/// back-pressure of this port.
+/// Handshakes are limited in number and time. A full receiver blocks them, which is this port's
+/// back-pressure.
 pub async fn serve(
     listener: TcpListener,
     me: Identity,

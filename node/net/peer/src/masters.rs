@@ -15,7 +15,7 @@ use crate::connection::Connection;
 use crate::dialer::dial;
 use crate::identity::Identity;
 
-/// A node's way to the masters, for one purpose.
+/// The addresses and the identity with which a node dials masters for one purpose.
 #[derive(Clone, Debug)]
 pub struct Masters {
     /// The node.

@@ -111,7 +111,7 @@ async fn a_connection_goes_on_at_another_runtime() {
     let mut batch = vec![Bytes::from_static(b"a"), Bytes::from_static(b"b")];
     here.writer.write(&mut batch).await.unwrap();
     assert_eq!(there.reader.next().await.unwrap().unwrap(), "a");
-    // The second payload was read with the first, and goes along.
+    // The second payload was buffered with the first, and moves with the connection.
     let other = std::thread::spawn(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

@@ -7,10 +7,10 @@ use shoal_api::session::Tunnel;
 
 use crate::Stream;
 
-/// The agent's side: opens what a master wants to be opened.
+/// Opens the tunnel that a master has requested.
 ///
 /// # Errors
-/// The master cannot be reached, or does not want it any more.
+/// The master cannot be reached, or refuses the connection.
 pub async fn dial(me: &crate::Identity, tunnel: &Tunnel) -> io::Result<Stream> {
     let purpose = shoal_auth::purpose::Purpose::Tunnel;
     let dialled = crate::dial(me, &tunnel.to, purpose).await;

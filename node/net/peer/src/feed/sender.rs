@@ -9,7 +9,7 @@ use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use super::legacy::is_legacy;
 use crate::connection::Connection;
 
-/// Sends one agent what it lacks.
+/// Sends one agent the updates that it lacks.
 #[derive(Debug)]
 pub struct Sender {
     /// The caller reads the agent's requests from it.
