@@ -23,15 +23,15 @@ use crate::stream::Stream;
 use crate::transport::{self, Body, Endpoint, Request, Scheme, Unanswered};
 use crate::{compat, limits};
 
-/// As whom this process calls.
+/// The credential with which this process authenticates.
 static SPEAKER: OnceLock<Credential> = OnceLock::new();
 
-/// Lets every client of this process prove who it is; the first word counts.
+/// Sets the credential for all clients of this process. Only the first call has an effect.
 pub fn speak_as(credential: Credential) {
     let _first = SPEAKER.set(credential);
 }
 
-/// The principal that this process proves to be.
+/// The principal as which this process authenticates.
 pub fn speaker() -> Option<&'static str> {
     SPEAKER.get().map(Credential::principal)
 }
@@ -40,22 +40,22 @@ pub(crate) fn credential() -> Option<Secret> {
     SPEAKER.get().map(Secret::credential)
 }
 
-/// An answer of the API.
+/// A complete response of the API.
 #[derive(Clone, Debug)]
 pub struct Answer {
     /// The HTTP status.
     pub status: u16,
-    /// Names in lower case.
+    /// The headers, with names in lower case.
     pub headers: Vec<(String, String)>,
     /// At most [`limits::CLIENT_BODY_BYTES`].
     pub body: Vec<u8>,
 }
 
 impl Answer {
-    /// The JSON body of a success.
+    /// The JSON body of a successful response.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn into_json(self) -> Result<Value, Failure> {
         parse_json(&expect_success(self)?)
     }
@@ -69,7 +69,7 @@ impl Answer {
     }
 }
 
-/// The body of our own errors.
+/// The body of an error of the native API.
 #[derive(Debug, Deserialize)]
 struct Problem {
     code: Option<String>,
@@ -80,21 +80,21 @@ struct Problem {
     hint: String,
 }
 
-/// What every error of a master that cannot answer says, in whichever form the rest of it is.
+/// The field that every error of an unavailable master has, whatever the rest of its format.
 #[derive(Debug, Deserialize)]
 struct Unavailable {
     #[serde(default)]
     unchanged: bool,
 }
 
-/// Speaks to the API at a list of addresses.
+/// An API client for a list of addresses.
 #[derive(Clone, Debug)]
 pub struct Client {
     addresses: Vec<Endpoint>,
-    /// Which of them answered last: it is asked first the next time, so that one that stands still holds up a
-    /// command once.
+    /// The index of the address that responded last. It is tried first, so that an unresponsive one
+    /// delays a command only once.
     answered: Arc<AtomicUsize>,
-    /// How long it waits for more of an answer.
+    /// The read timeout.
     patience: Duration,
     access: Arc<Access>,
     /// A query parameter that every change sets to `true`.
@@ -131,7 +131,7 @@ impl Client {
     /// `Target::client`.
     ///
     /// # Errors
-    /// [`Exit::Usage`] if the text is no list of addresses.
+    /// [`Exit::Usage`] if the list of addresses is invalid.
     pub fn new(list: &str) -> Result<Client, Failure> {
         let access = Access {
             login: credential(),
@@ -140,10 +140,10 @@ impl Client {
         Ok(Client::with(endpoints(list)?, access))
     }
 
-    /// Of somebody who is no node of ours, and must not learn who calls.
+    /// A client without credentials, for a server that is not a Shoal node.
     ///
     /// # Errors
-    /// [`Exit::Usage`] if the text is no list of addresses.
+    /// [`Exit::Usage`] if the list of addresses is invalid.
     pub fn of_stranger(list: &str) -> Result<Client, Failure> {
         Ok(Client::with(endpoints(list)?, Access::default()))
     }
@@ -260,33 +260,33 @@ impl Client {
         self.uses_tls() && !self.access.has_cluster_ca()
     }
 
-    /// Whom it asks, in turn, with their places in the list.
+    /// The addresses in the order in which they are tried, each with its index.
     fn turns(&self) -> impl Iterator<Item = (usize, &Endpoint)> {
         let first = self.answered.load(Ordering::Relaxed);
         let all = self.addresses.iter().enumerate();
         all.clone().skip(first).chain(all.take(first))
     }
 
-    /// Asks, and expects JSON with a status of success.
+    /// Sends a `GET`, and returns the JSON body of a successful response.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn get(&self, path: &str) -> Result<Value, Failure> {
         self.request("GET", path, None)?.into_json()
     }
 
-    /// Sends JSON, and expects JSON or nothing with a status of success.
+    /// Sends JSON with `POST`, and returns the body of a successful response, which may be empty.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn post(&self, path: &str, body: &Value) -> Result<Value, Failure> {
         self.send("POST", path, Some(body))
     }
 
-    /// Sends JSON or nothing by any method, and expects JSON or nothing with a status of success.
+    /// Like [`Client::post`], with any method and an optional body.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn send(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
         let answer = expect_success(self.request(method, path, body)?)?;
         if answer.body.is_empty() {
@@ -295,11 +295,11 @@ impl Client {
         parse_json(&answer)
     }
 
-    /// Changes something by a deployment of Marathon's API, and gives its id and version: in what was written to a pod
-    /// the id is a header only.
+    /// Starts a deployment through Marathon's API, and returns its id and version. The id is read
+    /// from a header, because the response for a pod has it only there.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn deploy(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
         let answer = expect_success(self.request(method, path, body)?)?;
         let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
@@ -310,18 +310,18 @@ impl Client {
         )
     }
 
-    /// Asks, and expects bytes with a status of success.
+    /// Sends a `GET`, and returns a successful response without parsing it.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn get_raw(&self, path: &str) -> Result<Answer, Failure> {
         expect_success(self.request("GET", path, None)?)
     }
 
-    /// Opens a stream of events at the first address that gives one.
+    /// Opens an event stream at the first address that serves it.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn follow(&self, path: &str, seen: Option<&str>) -> Result<Stream<Body>, Failure> {
         let mut request = Request::new("GET", path, "");
         request
@@ -330,11 +330,10 @@ impl Client {
         Ok(Stream::new(Body::new(self.begin(request, 200)?)))
     }
 
-    /// Asks for a stream of bytes, and writes it as it comes. `progress` is told how many bytes are
-    /// written.
+    /// Streams a response body to `out`, and calls `progress` with the number of bytes written.
     ///
     /// # Errors
-    /// What the API says, or that the stream broke off; then part of it may be written.
+    /// The API's error, or the stream broke. Part of the body may have been written.
     pub fn download(
         &self,
         path: &str,
@@ -366,7 +365,7 @@ impl Client {
     /// Opens a response body for reading.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn stream(&self, path: &str) -> Result<impl Read + use<>, Failure> {
         self.begin(Request::new("GET", path, ""), 200)
             .map(Body::new)
@@ -375,7 +374,7 @@ impl Client {
     /// Sends JSON, and opens the response body for reading.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn post_stream(&self, path: &str, body: &Value) -> Result<Body, Failure> {
         let request = Request::new("POST", path, body.to_string());
         self.begin(request, 200).map(Body::new)
@@ -403,7 +402,7 @@ impl Client {
     /// Streams a tar archive, and expects JSON with a status of success.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn put_archive(
         &self,
         path: &str,
@@ -419,7 +418,7 @@ impl Client {
     /// Switches a connection to another protocol.
     ///
     /// # Errors
-    /// What the API says, as a [`Failure`].
+    /// The API's error, as a [`Failure`].
     pub fn upgrade(&self, path: &str, body: &Value, protocol: &str) -> Result<Upgraded, Failure> {
         let mut request = Request::new("POST", path, body.to_string());
         request.headers = vec![
@@ -573,7 +572,7 @@ fn past_gateway(response: Response) -> Result<Response, Unanswered> {
     }
 }
 
-/// A request that may have been carried out, and was not answered.
+/// The error for a request that got no response and may have taken effect.
 fn unsure(address: &Endpoint, why: &str) -> Failure {
     Failure::new(
         Exit::Failed,
@@ -583,15 +582,15 @@ fn unsure(address: &Endpoint, why: &str) -> Failure {
     .with_code(ErrorCode::Unanswered)
 }
 
-/// How an error begins if nobody answers.
+/// The start of the error message when no address responds.
 pub const UNREACHABLE: &str = "no master can be reached";
 
-/// Whether an answer says that it changed nothing.
+/// Whether a response states that the request changed nothing.
 fn unchanged(answer: &Answer) -> bool {
     serde_json::from_slice::<Unavailable>(&answer.body).is_ok_and(|answer| answer.unchanged)
 }
 
-/// Turns a status of failure into the exit code that belongs to it.
+/// Converts an error status to a [`Failure`].
 fn expect_success(answer: Answer) -> Result<Answer, Failure> {
     match answer.status {
         200..300 => Ok(answer),
@@ -609,7 +608,7 @@ fn advised(answer: &Answer, advice: String) -> Failure {
     failure
 }
 
-/// What a status of failure means to the caller.
+/// The [`Failure`] for an error response.
 fn failure_of(answer: &Answer) -> Failure {
     let problem = serde_json::from_slice::<Problem>(&answer.body).ok();
     let sent = problem.as_ref().and_then(|it| it.code.as_deref());
@@ -642,7 +641,7 @@ fn describe(answer: &Answer, problem: Option<Problem>) -> Failure {
         ),
         None => {
             if let Some(told) = of_marathon(&answer.body) {
-                // Source: Chronos, facts 1: it says so of whatever makes no sense to it.
+                // Source: Chronos, facts 1: it puts this prefix on every validation error.
                 let plain =
                     told.strip_prefix("java.lang.IllegalArgumentException: requirement failed: ");
                 let told = plain.map_or_else(|| told.clone(), str::to_owned);
@@ -661,7 +660,7 @@ fn describe(answer: &Answer, problem: Option<Problem>) -> Failure {
     Failure::new(exit, error, hint)
 }
 
-/// What Marathon's API says, with all that is wrong by its place.
+/// The message of a Marathon error, with each validation error and its path.
 pub fn of_marathon(body: &[u8]) -> Option<String> {
     let document: Value = serde_json::from_slice(body).ok()?;
     let mut told = document.get("message")?.as_str()?.to_owned();

@@ -1,5 +1,5 @@
-//! What client and agent tell each other while a command runs: a byte that says what, a length of four bytes,
-//! the big end first, and so many bytes.
+//! The protocol between a client and an agent while a command runs. A frame is a type byte, a
+//! four-byte big-endian length and the payload.
 
 use std::io;
 
@@ -13,9 +13,9 @@ use crate::limits::EXEC_FRAME_BYTES;
 /// One message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// From the client: input for the command; its end, if empty.
+    /// From the client: input for the command. An empty frame closes the input.
     Input(Bytes),
-    /// From the client: its terminal has another size.
+    /// From the client: its terminal was resized.
     Resized(Size),
     /// From the client: a signal for the command.
     Signal(u8),
@@ -25,14 +25,15 @@ pub enum Frame {
     Errors(Bytes),
     /// From the agent, last: the command has ended, and all that it wrote was sent.
     Ended(Outcome),
-    /// From the agent: nothing happens. A client that is gone is found by this.
+    /// From the agent: a heartbeat, which also detects a disconnected client.
     Alive,
-    /// From the agent: the command has room for one more message of input. A client that has no more than
-    /// [`EXEC_AHEAD`](crate::limits::EXEC_AHEAD) of them on their way is heard at once, whatever the command reads.
+    /// From the agent: the command can accept one more input frame. If a client keeps at most
+    /// [`EXEC_AHEAD`](crate::limits::EXEC_AHEAD) of them in flight, its other frames are handled
+    /// immediately, even while the command reads nothing.
     Taken,
 }
 
-/// Why bytes are no frame; nothing that follows can be read.
+/// A frame is invalid, so the rest of the stream cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("received a malformed exec message")]
 pub struct Malformed;
@@ -44,7 +45,7 @@ impl From<Malformed> for io::Error {
 }
 
 impl Frame {
-    /// Appends it.
+    /// Appends the encoded frame to a buffer.
     pub fn put(&self, buffer: &mut BytesMut) {
         let size;
         let text;
@@ -76,7 +77,7 @@ impl Frame {
         buffer.put_slice(payload);
     }
 
-    /// Takes the next one out, once all of it is there.
+    /// Removes the next frame from a buffer. `None` until it is complete.
     ///
     /// # Errors
     /// [`Malformed`].
@@ -122,16 +123,16 @@ pub struct Frames<R> {
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// Those of this stream, of which so much was read before.
+    /// Creates a reader. `read` holds the bytes that were already read from the stream.
     pub fn new(stream: R, read: &[u8]) -> Frames<R> {
         let buffer = BytesMut::from(read);
         Frames { stream, buffer }
     }
 
-    /// The next one; `None` at the end. Safe to cancel.
+    /// The next frame, or `None` at the end of the stream. Safe to cancel.
     ///
     /// # Errors
-    /// The connection broke, or what came is no frame.
+    /// The connection broke, or a frame is malformed.
     pub async fn next(&mut self) -> io::Result<Option<Frame>> {
         loop {
             if let Some(frame) = Frame::take(&mut self.buffer)? {
@@ -169,14 +170,14 @@ pub struct Wanted {
     pub terminal: Option<Terminal>,
 }
 
-/// What a client asks for.
+/// A command to run in a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "Wanted")]
 pub struct ExecRequest {
     /// The program, which is looked up in the task's PATH, and its arguments.
     pub command: Vec<String>,
-    /// A terminal for it; pipes without.
+    /// The terminal to allocate. Without one, the command uses pipes.
     #[serde(default)]
     pub terminal: Option<Terminal>,
     /// `USER[:GROUP]` in the task's image. It needs the permission to run the task as root. Default: the task's user.
@@ -184,11 +185,11 @@ pub struct ExecRequest {
     pub user: Option<String>,
 }
 
-/// A terminal as the client has it.
+/// The client's terminal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Terminal {
-    /// Its kind, as TERM names it; may be empty.
+    /// The terminal type, as in `TERM`. It may be empty.
     #[serde(default)]
     pub kind: String,
     /// Its size.
@@ -206,14 +207,14 @@ pub struct Size {
     pub rows: u16,
 }
 
-/// What became of a command.
+/// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Outcome {
-    /// It ended by itself, with this code.
+    /// It exited with this code.
     Code(u8),
-    /// A signal ended it.
+    /// It was killed by this signal.
     Signal(u8),
-    /// It never ran; why, for people.
+    /// It could not be started, for this reason.
     Failed(String),
 }
 

@@ -8,10 +8,10 @@ use shoal_http::query::encode;
 
 use crate::limits;
 
-/// Asks a server for the one number that an expression gives.
+/// Evaluates an expression that yields a single number.
 ///
 /// # Errors
-/// Why there is none, for people.
+/// The query fails, or its result is not one number.
 pub async fn ask(server: &Uri, text: &str) -> Result<f64, String> {
     let (status, body) = query(server, text)
         .await

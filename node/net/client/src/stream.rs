@@ -1,18 +1,18 @@
-//! A stream of server-sent events from the API, read line by line as it comes.
+//! Reads server-sent events from the API as they arrive.
 //!
-//! Source: the HTML standard's "Server-sent events", as far as our own API uses it.
+//! Source: the HTML standard's "Server-sent events", as far as Shoal's API uses it.
 
 use std::io::{self, BufRead, BufReader, Read};
 
 use crate::limits;
 pub use crate::transport::Body;
 
-/// One event as it was dispatched.
+/// One received event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// Its kind.
+    /// The event type.
     pub kind: String,
-    /// Its text.
+    /// The event's data.
     pub data: String,
 }
 
@@ -36,7 +36,7 @@ impl<R: Read> Stream<R> {
     /// The next event; `None` at the end of the stream.
     ///
     /// # Errors
-    /// The connection broke, or what comes is no such stream.
+    /// The connection broke, or the data is not an event stream.
     pub fn next_event(&mut self) -> io::Result<Option<Sent>> {
         let mut sent = Sent::default();
         loop {
@@ -61,7 +61,7 @@ impl<R: Read> Stream<R> {
                     }
                     sent.data.push_str(value);
                 }
-                // Comments, and fields of no use here.
+                // Comments and unused fields.
                 _ => {}
             }
         }
