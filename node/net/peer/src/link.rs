@@ -27,7 +27,7 @@ pub enum LinkEvent {
     Broken(RaftId),
 }
 
-/// The sending end of a link. The link closes when it is dropped.
+/// The sending end of a link. The link closes when its last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Link {
     queue: mpsc::Sender<Bytes>,

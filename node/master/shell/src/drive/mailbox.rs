@@ -227,7 +227,7 @@ pub struct Waiting {
     /// The main queue.
     pub mail: mpsc::Receiver<Mail>,
     /// Replies from the disk. The channel is unbounded, but each reply answers one request, and
-    /// [`limits::DISK_REQUESTS`] bounds those.
+    /// the log writer's queue bounds those.
     pub replies: mpsc::UnboundedReceiver<Reply>,
 }
 

@@ -121,7 +121,7 @@ pub struct LocalStatus {
     pub given: Given,
     /// The Lamport clocks of events and queries.
     pub clocks: Clocks,
-    /// The numbers of member updates and of broadcasts that are queued for dissemination.
+    /// The numbers of notices and of broadcasts that are queued for dissemination.
     pub queued: (usize, usize),
     /// The numbers of open queries that this node has sent, and that it may answer.
     pub queries: (usize, usize),
