@@ -81,7 +81,7 @@ fn save(folder: &Path, capable: Option<&str>) {
 pub fn provide(home: &mut Home) {
     save(home.dir.path(), None);
     let sources = Sources {
-        places: vec![Place::Folder(home.dir.path().to_owned())],
+        places: vec![Place::Directory(home.dir.path().to_owned())],
         ..Sources::default()
     };
     let isolation = Isolation::clone(&home.isolation).with_images(Some(sources));

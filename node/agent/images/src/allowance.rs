@@ -75,9 +75,9 @@ impl Allowance {
     ///
     /// # Errors
     /// For people: the disk is too full.
-    pub fn take_way(&self, path: &[u8]) -> io::Result<()> {
-        let folders = path.split(|byte| *byte == b'/').count() as u64;
-        self.reserve.take(folders * RESERVE_FILE_BYTES)
+    pub fn take_parents(&self, path: &[u8]) -> io::Result<()> {
+        let directories = path.split(|byte| *byte == b'/').count() as u64;
+        self.reserve.take(directories * RESERVE_FILE_BYTES)
     }
 
     /// Takes a file.

@@ -17,7 +17,7 @@ use tar::EntryType;
 use crate::allowance::Allowance;
 use crate::health::RecordWithHealth;
 use crate::layers::{Pinned, name_of, names};
-use crate::limits::{BUNDLE_ARCHIVE_BYTES, ROOT_YOUNG};
+use crate::limits::{BUNDLE_ARCHIVE_BYTES, ROOT_GRACE};
 use crate::sum::digest_of;
 use crate::tree::{About, Tree};
 use crate::{Images, Record};
@@ -107,7 +107,7 @@ impl Images {
         let layer = layer_id(&config.digest, &id.to_string());
         let stored = name_of(&layer, first);
         let pinned = self.layers.pin(vec![stored.clone()]);
-        self.layers.need(&stored, allowance, "", |to| {
+        self.layers.ensure(&stored, allowance, "", |to| {
             unpack(&self.blob(&archive.digest), to, first, allowance).map_err(|it| it.to_string())
         })?;
         let record = Record {
@@ -136,7 +136,7 @@ impl Images {
         for name in names(&self.claims()) {
             let path = self.claims().join(&name);
             let made = fs::metadata(&path).and_then(|it| it.modified());
-            let is_old = made.is_ok_and(|it| it.elapsed().is_ok_and(|age| age > ROOT_YOUNG));
+            let is_old = made.is_ok_and(|it| it.elapsed().is_ok_and(|age| age > ROOT_GRACE));
             if is_old && name.split_once(' ').is_none_or(|it| !known.contains(it.0)) {
                 let _retried = fs::remove_file(path);
             }
@@ -163,7 +163,7 @@ fn unpack(archive: &Path, to: &Path, first: Option<u32>, allowance: &Allowance) 
         gate.open();
         let (path, header) = (entry.path_bytes().into_owned(), entry.header());
         allowance.take_file()?;
-        allowance.take_way(&path)?;
+        allowance.take_parents(&path)?;
         allowance.take(entry.size())?;
         let about = About {
             owner: (header.uid()?, header.gid()?),

@@ -34,38 +34,38 @@ pub fn copy(layers: &[PathBuf], to: &Path, allowance: &Allowance) -> io::Result<
 fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> {
     // Files with several names, by the first of them.
     let mut links: BTreeMap<u64, PathBuf> = BTreeMap::new();
-    let mut folders = vec![PathBuf::new()];
-    while let Some(folder) = folders.pop() {
-        hide(&layer.join(&folder), &to.join(&folder))?;
-        for entry in fs::read_dir(layer.join(&folder))? {
+    let mut directories = vec![PathBuf::new()];
+    while let Some(directory) = directories.pop() {
+        hide(&layer.join(&directory), &to.join(&directory))?;
+        for entry in fs::read_dir(layer.join(&directory))? {
             let entry = entry?;
             if mark(entry.file_name().as_bytes()) != Mark::Plain {
                 continue;
             }
-            let path = folder.join(entry.file_name());
+            let path = directory.join(entry.file_name());
             let (from, target) = (layer.join(&path), to.join(&path));
-            let about = fs::symlink_metadata(&from)?;
+            let metadata = fs::symlink_metadata(&from)?;
             allowance.take_file()?;
-            if about.is_dir() {
-                merge_folder(&from, &target, &about)?;
-                folders.push(path);
+            if metadata.is_dir() {
+                merge_directory(&from, &target, &metadata)?;
+                directories.push(path);
                 continue;
             }
             clear(&target)?;
-            if about.file_type().is_char_device() {
+            if metadata.file_type().is_char_device() {
                 // It says that what was there is gone.
                 continue;
             }
-            if about.nlink() > 1 {
-                if let Some(first) = links.get(&about.ino()) {
+            if metadata.nlink() > 1 {
+                if let Some(first) = links.get(&metadata.ino()) {
                     fs::hard_link(first, &target)?;
                     continue;
                 }
                 if links.len() < limits::LINKS {
-                    links.insert(about.ino(), target.clone());
+                    links.insert(metadata.ino(), target.clone());
                 }
             }
-            copy_file(&from, &target, &about, allowance)?;
+            copy_file(&from, &target, &metadata, allowance)?;
         }
     }
     Ok(())
@@ -78,20 +78,20 @@ fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> 
 pub fn copy_file(
     from: &Path,
     target: &Path,
-    about: &Metadata,
+    metadata: &Metadata,
     allowance: &Allowance,
 ) -> io::Result<()> {
-    if about.is_symlink() {
+    if metadata.is_symlink() {
         symlink(fs::read_link(from)?, target)?;
-    } else if about.file_type().is_fifo() {
-        let mode = Mode::from_raw_mode(about.mode());
+    } else if metadata.file_type().is_fifo() {
+        let mode = Mode::from_raw_mode(metadata.mode());
         rustix::fs::mknodat(CWD, target, FileType::Fifo, mode, 0)?;
     } else {
-        allowance.take(about.len())?;
+        allowance.take(metadata.len())?;
         fs::copy(from, target)?;
     }
-    own(target, about)?;
-    if about.is_file() {
+    own(target, metadata)?;
+    if metadata.is_file() {
         attributes::copy(from, target)?;
     }
     Ok(())
@@ -114,7 +114,7 @@ fn hide(from: &Path, target: &Path) -> io::Result<()> {
 }
 
 /// Makes a folder, or takes that of a lower layer, unless this one shows nothing of it.
-fn merge_folder(from: &Path, target: &Path, about: &Metadata) -> io::Result<()> {
+fn merge_directory(from: &Path, target: &Path, metadata: &Metadata) -> io::Result<()> {
     let mut value = [0; 1];
     let is_opaque = match rustix::fs::lgetxattr(from, OPAQUE, &mut value[..]) {
         Ok(length) => length == 1 && value == *b"y",
@@ -131,9 +131,9 @@ fn merge_folder(from: &Path, target: &Path, about: &Metadata) -> io::Result<()> 
     if !target.is_dir() {
         fs::create_dir(target)?;
     }
-    own(target, about)?;
+    own(target, metadata)?;
     attributes::copy(from, target)?;
-    fs::set_permissions(target, about.permissions())
+    fs::set_permissions(target, metadata.permissions())
 }
 
 fn clear(target: &Path) -> io::Result<()> {
@@ -146,10 +146,10 @@ fn clear(target: &Path) -> io::Result<()> {
 }
 
 /// Sets the owner and the times.
-pub(crate) fn own(target: &Path, about: &Metadata) -> io::Result<()> {
-    lchown(target, Some(about.uid()), Some(about.gid()))?;
+pub(crate) fn own(target: &Path, metadata: &Metadata) -> io::Result<()> {
+    lchown(target, Some(metadata.uid()), Some(metadata.gid()))?;
     let time = Timespec {
-        tv_sec: about.mtime(),
+        tv_sec: metadata.mtime(),
         tv_nsec: 0,
     };
     let times = Timestamps {

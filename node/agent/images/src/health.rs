@@ -46,7 +46,7 @@ impl Images {
             .health_of_image(image)
             .ok_or("the image was removed during the launch")?;
         let text = serde_json::to_vec(&health).expect("a check is plain data");
-        let file = self.folder(container).join(FILE);
+        let file = self.root_directory(container).join(FILE);
         // In a reused directory, a power cut must not bring back the previous task's check.
         let _usually_absent = fs::remove_file(&file);
         fs::write(file, text)
@@ -62,10 +62,10 @@ impl Images {
         struct Synced {
             health: ImageHealth,
         }
-        let directory = self.folder(container);
+        let directory = self.root_directory(container);
         pinned(&directory).or_else(|why| {
             // A kept root has a second copy, which survives a power cut.
-            let text = fs::read(directory.join(crate::root::ABOUT)).unwrap_or_default();
+            let text = fs::read(directory.join(crate::root::METADATA)).unwrap_or_default();
             serde_json::from_slice::<Synced>(&text)
                 .ok()
                 .map(|it| it.health)

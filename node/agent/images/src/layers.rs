@@ -20,7 +20,7 @@ use crate::sum::digest_of;
 #[derive(Debug)]
 pub struct Layers {
     /// They are here, by name.
-    folder: PathBuf,
+    directory: PathBuf,
     /// What is being made, and removed.
     new: PathBuf,
     state: Mutex<State>,
@@ -35,7 +35,7 @@ struct State {
     /// Those that somebody looks for, or unpacks, each with where it comes from.
     busy: BTreeSet<(String, String)>,
     /// What an earlier life of the agent had begun, by its names in `new`.
-    left: BTreeSet<String>,
+    leftovers: BTreeSet<String>,
 }
 
 /// Layers that stay as long as this does.
@@ -58,14 +58,14 @@ impl Drop for Pinned<'_> {
 }
 
 /// Whoever has it looks for a layer at one place, and nobody else does.
-struct Turn<'a> {
+struct UnpackLock<'a> {
     store: &'a Layers,
-    what: (String, String),
+    key: (String, String),
 }
 
-impl Drop for Turn<'_> {
+impl Drop for UnpackLock<'_> {
     fn drop(&mut self) {
-        self.store.state().busy.remove(&self.what);
+        self.store.state().busy.remove(&self.key);
         self.store.freed.notify_all();
     }
 }
@@ -111,18 +111,18 @@ impl Layers {
     /// Those below this folder.
     pub fn new(home: &Path) -> Layers {
         let new = home.join("new");
-        let left = names(&new);
+        let leftovers = names(&new);
         // No name of theirs is given again: they are removed by it.
-        let last = left
+        let last = leftovers
             .iter()
             .filter_map(|name| name.parse::<u32>().ok())
             .max();
         let state = State {
-            left,
+            leftovers,
             ..State::default()
         };
         Layers {
-            folder: home.join("layers"),
+            directory: home.join("layers"),
             new,
             state: Mutex::new(state),
             freed: Condvar::new(),
@@ -141,13 +141,13 @@ impl Layers {
     pub fn make(&self) -> io::Result<()> {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700);
-        builder.create(&self.folder)?;
+        builder.create(&self.directory)?;
         builder.create(&self.new)
     }
 
     /// Where a layer is, if it is there.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.directory.join(name)
     }
 
     /// Keeps these layers from being removed.
@@ -165,20 +165,20 @@ impl Layers {
     ///
     /// # Errors
     /// For people: what `unpack` says, or the disk.
-    pub fn need(
+    pub fn ensure(
         &self,
         name: &str,
         allowance: &Allowance,
         source: &str,
         unpack: impl FnOnce(&Path) -> Result<(), String>,
     ) -> Result<(), String> {
-        let _turn = self.turn(name, allowance, source)?;
+        let _lock = self.lock_layer(name, allowance, source)?;
         let place = self.path(name);
         if place.is_dir() {
             return Ok(());
         }
         let failed = |error: io::Error| format!("cannot write a layer: {error}");
-        let new = self.new_path();
+        let new = self.temporary_path();
         DirBuilder::new().mode(0o755).create(&new).map_err(failed)?;
         let made = unpack(&new).and_then(|()| self.put(&new, &place).map_err(failed));
         if new.exists() {
@@ -195,24 +195,29 @@ impl Layers {
             fs::rename(new, place)?;
         }
         drop(alone);
-        shoal_durable::sync_folder(&self.folder)
+        shoal_durable::sync_folder(&self.directory)
     }
 
     /// Waits until nobody else has this layer of this place in hand.
-    fn turn(&self, name: &str, allowance: &Allowance, source: &str) -> Result<Turn<'_>, String> {
-        let what = (name.to_owned(), source.to_owned());
+    fn lock_layer(
+        &self,
+        name: &str,
+        allowance: &Allowance,
+        source: &str,
+    ) -> Result<UnpackLock<'_>, String> {
+        let key = (name.to_owned(), source.to_owned());
         let mut state = self.state();
-        while !state.busy.insert(what.clone()) {
-            let waited = self.freed.wait_timeout(state, limits::LOOK);
+        while !state.busy.insert(key.clone()) {
+            let waited = self.freed.wait_timeout(state, limits::WAIT_POLL);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
             allowance.renew();
             allowance.take(0).map_err(|error| error.to_string())?;
         }
-        Ok(Turn { store: self, what })
+        Ok(UnpackLock { store: self, key })
     }
 
     /// A name for something that is being made, on the same disk.
-    pub fn new_path(&self) -> PathBuf {
+    pub fn temporary_path(&self) -> PathBuf {
         loop {
             let number = self.number.fetch_add(1, Ordering::Relaxed);
             let path = self.new.join(number.to_string());
@@ -228,7 +233,7 @@ impl Layers {
     /// # Errors
     /// The disk's.
     pub fn scratch(&self) -> io::Result<File> {
-        let path = self.new_path();
+        let path = self.temporary_path();
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(0o600);
         let file = options.open(&path)?;
@@ -249,8 +254,8 @@ impl Layers {
         let mut used: BTreeSet<String> = state.pins.keys().cloned().collect();
         used.extend(state.busy.iter().map(|(name, _)| name.clone()));
         let mut gone = Vec::new();
-        for name in choose(names(&self.folder), &used) {
-            let place = self.new_path();
+        for name in choose(names(&self.directory), &used) {
+            let place = self.temporary_path();
             fs::rename(self.path(&name), &place)?;
             gone.push(place);
         }
@@ -258,7 +263,7 @@ impl Layers {
         drop(state);
         if !gone.is_empty() {
             // A partly deleted layer must not return after a power cut.
-            shoal_durable::sync_folder(&self.folder)?;
+            shoal_durable::sync_folder(&self.directory)?;
         }
         gone.iter().try_for_each(|place| remove_tree(place))?;
         Ok(gone.len())
@@ -266,14 +271,15 @@ impl Layers {
 
     /// Removes what was begun and never ended: long ago, or by an earlier life of the agent.
     pub fn tidy(&self) {
-        let left = std::mem::take(&mut self.state().left);
+        let leftovers = std::mem::take(&mut self.state().leftovers);
         for name in names(&self.new) {
             let path = self.new.join(&name);
-            let modified = fs::symlink_metadata(&path).and_then(|about| about.modified());
+            let modified = fs::symlink_metadata(&path).and_then(|metadata| metadata.modified());
             let age = modified.ok().and_then(|modified| modified.elapsed().ok());
             // The directory of a layer stays empty during its download, however long that takes.
             let age = age.filter(|_| self.state().busy.is_empty());
-            if left.contains(&name) || age.is_some_and(|age: Duration| age > limits::PULL_TIME * 2)
+            if leftovers.contains(&name)
+                || age.is_some_and(|age: Duration| age > limits::PULL_TIME * 2)
             {
                 let _left = remove(&path);
             }
@@ -287,8 +293,8 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// What is in a folder; nothing if there is none.
-pub fn names(folder: &Path) -> BTreeSet<String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+pub fn names(directory: &Path) -> BTreeSet<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     names.collect()
 }
@@ -311,22 +317,22 @@ mod tests {
     fn a_layer_is_unpacked_once_and_whole() {
         let (home, layers) = store();
         let allowance = || Allowance::new(home.path(), Cancel::default());
-        let broken = layers.need("a", &allowance(), "here", |folder| {
-            fs::write(folder.join("half"), "x").unwrap();
+        let broken = layers.ensure("a", &allowance(), "here", |directory| {
+            fs::write(directory.join("half"), "x").unwrap();
             Err("no".to_owned())
         });
         assert_eq!(broken, Err("no".to_owned()));
-        assert!(names(&layers.folder).is_empty() && names(&layers.new).is_empty());
+        assert!(names(&layers.directory).is_empty() && names(&layers.new).is_empty());
         let (made, all) = (AtomicU64::new(0), Barrier::new(4));
         std::thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
                     all.wait();
-                    let unpack = |folder: &Path| {
+                    let unpack = |directory: &Path| {
                         made.fetch_add(1, Ordering::Relaxed);
-                        fs::write(folder.join("file"), "x").map_err(|error| error.to_string())
+                        fs::write(directory.join("file"), "x").map_err(|error| error.to_string())
                     };
-                    layers.need("a", &allowance(), "here", unpack).unwrap();
+                    layers.ensure("a", &allowance(), "here", unpack).unwrap();
                     assert!(layers.path("a").join("file").exists());
                 });
             }
@@ -335,15 +341,17 @@ mod tests {
     }
 
     #[test]
-    fn who_has_a_layer_from_elsewhere_does_not_wait() {
+    fn a_slow_source_does_not_block_the_same_layer_from_another() {
         let (home, layers) = store();
         let allowance = || Allowance::new(home.path(), Cancel::default());
-        let write = |folder: &Path, text: &str| {
-            fs::write(folder.join("file"), text).map_err(|error| error.to_string())
+        let write = |directory: &Path, text: &str| {
+            fs::write(directory.join("file"), text).map_err(|error| error.to_string())
         };
-        let slow = layers.need("a", &allowance(), "slow", |folder| {
-            layers.need("a", &allowance(), "quick", |folder| write(folder, "quick"))?;
-            write(folder, "slow")
+        let slow = layers.ensure("a", &allowance(), "slow", |directory| {
+            layers.ensure("a", &allowance(), "quick", |directory| {
+                write(directory, "quick")
+            })?;
+            write(directory, "slow")
         });
         assert_eq!(slow, Ok(()));
         let kept = fs::read_to_string(layers.path("a").join("file")).unwrap();
@@ -352,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_is_not_removed() {
+    fn pinned_layers_are_not_removed() {
         let (_home, layers) = store();
         for name in ["a", "b"] {
             fs::create_dir(layers.path(name)).unwrap();

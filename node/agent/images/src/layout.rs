@@ -26,7 +26,7 @@ use crate::sum::digest_of;
 #[derive(Debug)]
 pub enum Layout {
     /// A folder.
-    Folder(OwnedFd),
+    Directory(OwnedFd),
     /// An archive: where each part begins in it, and how long it is.
     Archive(File, BTreeMap<String, (u64, u64)>),
 }
@@ -62,9 +62,9 @@ struct Saved {
 }
 
 /// Where in a folder an image of this name may be. Source: Mesos, `--docker_registry`, for the first.
-pub fn places(folder: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
+pub fn places(directory: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
     let both = |stem: &str, naming| {
-        [format!("{stem}.tar"), stem.to_owned()].map(|file| (folder.join(file), naming))
+        [format!("{stem}.tar"), stem.to_owned()].map(|file| (directory.join(file), naming))
     };
     let spellings = name.spellings();
     let mut places = Vec::new();
@@ -79,10 +79,12 @@ pub fn places(folder: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
     if !spellings.contains(&name.repository) {
         places.extend(both(&name.repository, Naming::Nothing));
     }
-    places.push((folder.to_owned(), Naming::Nothing));
+    places.push((directory.to_owned(), Naming::Nothing));
     // A digest does not tell under which tag its image is kept.
     if let Version::Digest(_) = name.version {
-        let tagged = spellings.iter().flat_map(|one| tagged(&folder.join(one)));
+        let tagged = spellings
+            .iter()
+            .flat_map(|one| tagged(&directory.join(one)));
         places.extend(tagged.map(|path| (path, Naming::Repository)));
     }
     places
@@ -91,11 +93,11 @@ pub fn places(folder: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
 /// The folders and archives of this name with any tag.
 fn tagged(untagged: &Path) -> Vec<PathBuf> {
     let name = untagged.file_name().and_then(|name| name.to_str());
-    let (Some(folder), Some(name)) = (untagged.parent(), name) else {
+    let (Some(directory), Some(name)) = (untagged.parent(), name) else {
         return Vec::new();
     };
     let start = format!("{name}:");
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let named = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&start));
     let paths = named.map(|entry| entry.path());
     let mut paths: Vec<PathBuf> = paths
@@ -111,14 +113,14 @@ impl Layout {
     /// # Errors
     /// For people: it cannot be read.
     pub fn open(path: &Path) -> io::Result<Option<Layout>> {
-        let about = match fs::metadata(path) {
+        let metadata = match fs::metadata(path) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
-            about => about?,
+            metadata => metadata?,
         };
-        if about.is_dir() {
+        if metadata.is_dir() {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let folder = rustix::fs::openat(CWD, path, flags, Mode::empty())?;
-            let layout = Layout::Folder(folder);
+            let directory = rustix::fs::openat(CWD, path, flags, Mode::empty())?;
+            let layout = Layout::Directory(directory);
             // Any other folder has images in it, perhaps, and is none.
             let is_one = layout.part("index.json")?.is_some();
             return Ok(is_one.then_some(layout));
@@ -134,10 +136,10 @@ impl Layout {
     /// The disk's.
     pub fn part(&self, name: &str) -> io::Result<Option<Take<File>>> {
         match self {
-            Layout::Folder(folder) => {
+            Layout::Directory(directory) => {
                 let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
                 let within = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-                match openat2(folder, name, flags, Mode::empty(), within) {
+                match openat2(directory, name, flags, Mode::empty(), within) {
                     Err(Errno::NOENT) => Ok(None),
                     file => Ok(Some(File::from(file?).take(u64::MAX))),
                 }
@@ -209,7 +211,7 @@ impl Layout {
         naming: Naming,
     ) -> Result<Option<Draft<Part>>, String> {
         let mut architectures = Vec::new();
-        for depth in 0..limits::LISTS {
+        for depth in 0..limits::INDEX_DEPTH {
             match document.parts()? {
                 Parts::Image(config, layers) => {
                     let config = self.blob(&config)?;

@@ -89,7 +89,7 @@ pub struct Images {
     layers: Layers,
     downloads: Arc<Downloads>,
     /// Whether the kernel stacks layers on this disk; not known before a task needs it.
-    stacks: OnceLock<bool>,
+    has_overlay: OnceLock<bool>,
     spare: Spare,
     kept: root::kept::Kept,
 }
@@ -139,7 +139,7 @@ impl Images {
             downloads: Arc::new(Downloads::new(&home)),
             home,
             sources,
-            stacks: OnceLock::new(),
+            has_overlay: OnceLock::new(),
             spare: Spare::default(),
             kept: root::kept::Kept::default(),
         }
@@ -151,8 +151,8 @@ impl Images {
     }
 
     /// The folder with a task's files.
-    pub fn folder(&self, container: ContainerId) -> PathBuf {
-        root::folder(&self.home, container)
+    pub fn root_directory(&self, container: ContainerId) -> PathBuf {
+        root::directory(&self.home, container)
     }
 
     /// What a task has of its image; nothing if it has none.
@@ -233,7 +233,7 @@ impl Images {
             process: record.process,
             stacked: 0,
         };
-        let with = (&self.stacks, &self.spare, &allowance);
+        let with = (&self.has_overlay, &self.spare, &allowance);
         root::make(&self.home, container, &self.layers, root, first, with)
             .map_err(|error| failed(wanted, &error.to_string()))
     }
@@ -310,7 +310,7 @@ impl Images {
         if fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());
         }
-        let (directory, new) = (self.home.join("known"), self.layers.new_path());
+        let (directory, new) = (self.home.join("known"), self.layers.temporary_path());
         shoal_durable::create_private_directory(&directory)?;
         fs::write(&new, text)?;
         File::open(&new)?.sync_all()?;
@@ -327,7 +327,7 @@ impl Images {
 
     /// Removes the files of an ended task, unless they have a [`Label`]. If its emptied directory is reused, says where,
     /// and how many layers are stacked in it.
-    pub fn leave(&self, container: ContainerId) -> Option<(PathBuf, u32)> {
+    pub fn release(&self, container: ContainerId) -> Option<(PathBuf, u32)> {
         if let Some(kept) = self.kept(container) {
             if kept.label.role == Role::Source
                 && let Err(error) = kept.sync()
@@ -337,7 +337,7 @@ impl Images {
             return None;
         }
         // Out of the way first: it may be started again before all of them are gone.
-        let own = self.folder(container);
+        let own = self.root_directory(container);
         let aside = root::set_aside(&own, &self.layers);
         let renewed = (aside != own).then(|| root::renew(&aside));
         let (kept, unneeded) = match renewed.flatten() {
@@ -355,9 +355,9 @@ impl Images {
 
     /// Removes the files of tasks that are not `known`.
     pub fn sweep(&self, known: &BTreeSet<ContainerId>) {
-        for folder in self.spare.stale(Instant::now()) {
+        for directory in self.spare.stale(Instant::now()) {
             // Then it goes as all that was begun and never ended.
-            let _later = remove_tree(&folder);
+            let _later = remove_tree(&directory);
         }
         self.sweep_claims(known);
         let gone = root::sweep(&self.home, &self.layers, known);
@@ -411,7 +411,7 @@ fn failed(wanted: &Image, why: &str) -> String {
 
 /// An image by its record, with those of all layers that are its own, whoever is root there.
 fn known(record: &Path, all: &BTreeSet<String>) -> Option<Known> {
-    let modified = fs::metadata(record).and_then(|about| about.modified());
+    let modified = fs::metadata(record).and_then(|metadata| metadata.modified());
     let record: Record = serde_json::from_slice(&fs::read(record).ok()?).ok()?;
     let is_own = |name: &&String| {
         let digest = digest_in(name);

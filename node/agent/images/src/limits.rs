@@ -17,31 +17,31 @@ pub const STALL: Duration = Duration::from_secs(60);
 /// Bytes in a manifest or an image configuration. Source: Docker's registry.
 pub const DOCUMENT_BYTES: u64 = 4 * 1024 * 1024;
 /// Levels of nested manifest lists. Ours: most images have one.
-pub const LISTS: usize = 4;
+pub const INDEX_DEPTH: usize = 4;
 /// Redirects that a registry request follows. Source: Docker.
 pub const REDIRECTS: usize = 10;
 /// Attempts for one manifest or blob, with its token; then the pull fails. Progress resets the count. Source: Docker.
 pub const TRIES: u32 = 5;
 /// The first pause between those attempts. It doubles. Ours.
-pub const TRY_AGAIN: Duration = Duration::from_millis(500);
+pub const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The longest `Retry-After` that a pull waits for; with a longer one it fails at once. Ours.
 pub const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// How often a task checks for cancellation while it waits for another task to extract the same image. Ours.
-pub const LOOK: Duration = Duration::from_millis(200);
+pub const WAIT_POLL: Duration = Duration::from_millis(200);
 /// How long the root file system of an unknown task is kept, because the task may have started after the cleanup began.
 /// Ours.
-pub const ROOT_YOUNG: Duration = Duration::from_secs(60);
+pub const ROOT_GRACE: Duration = Duration::from_secs(60);
 /// Emptied root directories of ended tasks that are kept for reuse. More: the oldest is removed. Ours: each takes five
 /// disk blocks.
 pub const SPARE_ROOTS: usize = 16;
 /// How long a root directory is kept for reuse. Ours: a job that runs every minute can reuse its last one.
-pub const SPARE_ROOT_FOR: Duration = Duration::from_secs(90);
+pub const SPARE_ROOT_TTL: Duration = Duration::from_secs(90);
 /// Unused writable layers that an agent keeps. More: those of the oldest instances are removed.
 pub const KEPT_ROOTS: usize = 256;
 /// The same for one container of one instance index. A rollback needs the second.
 pub const KEPT_ROOTS_PER_INDEX: usize = 2;
 /// How long an unused writable layer is kept even on a full disk, so that it outlasts a restart's backoff.
-pub const KEPT_ROOT_LEAST: Duration = Duration::from_secs(600);
+pub const KEPT_ROOT_GRACE: Duration = Duration::from_secs(600);
 /// How long an unused writable layer is kept whose data waits for a carry-over.
 pub const CARRY_SOURCE_KEPT: Duration = Duration::from_secs(30 * 86_400);
 /// How long a launch waits for the task that still uses its layer. Longer: it gets a new one, and a carry-over fails.
@@ -61,7 +61,7 @@ pub const ZSTD_WINDOW_BYTES: u32 = 512 * 1024 * 1024;
 pub const ARCHIVE_FILES: usize = 100_000;
 
 // Cleanup treats anything older than the longest pull as abandoned.
-const _: () = assert!(SPARE_ROOT_FOR.as_secs() < PULL_TIME.as_secs());
+const _: () = assert!(SPARE_ROOT_TTL.as_secs() < PULL_TIME.as_secs());
 
 /// How long an unused blob of a loaded image is kept, because its image may not be recorded yet.
 pub const LOADED_BLOB_GRACE: Duration = Duration::from_secs(3600);

@@ -15,7 +15,7 @@ use shoal_host::cancel::Cancel;
 use crate::allowance::Allowance;
 use crate::downloads::Blob;
 use crate::layout::{self, Draft, Layout, Part, blob_name, parse};
-use crate::sum::Summed;
+use crate::sum::HashingReader;
 use crate::{Images, layers, limits};
 
 impl Images {
@@ -31,7 +31,7 @@ impl Images {
             [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(archive)),
             _ => Box::new(archive),
         };
-        io::copy(&mut Summed::new(plain, &self.allowance()), &mut file)?;
+        io::copy(&mut HashingReader::new(plain, &self.allowance()), &mut file)?;
         file.rewind()?;
         let parts = layout::index(&file).map_err(invalid)?;
         let layout = Layout::Archive(file, parts);
@@ -104,7 +104,7 @@ impl Images {
             self.allowance(),
             tempfile::NamedTempFile::new_in(self.blobs())?,
         );
-        let mut summed = Summed::new(blob, &allowance);
+        let mut summed = HashingReader::new(blob, &allowance);
         io::copy(&mut summed, &mut file)?;
         let (digest, size) = summed.finish()?;
         if let Some(expected) = expected.filter(|it| **it != digest) {
@@ -180,7 +180,7 @@ impl Images {
             allowance
                 .take(0)
                 .map_err(|error| format!("no master has delivered this loaded image: {error}"))?;
-            std::thread::sleep(limits::LOOK);
+            std::thread::sleep(limits::WAIT_POLL);
         }
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Images {
     ) -> Result<(Layout, Draft<Part>), String> {
         self.await_blobs(id, allowance)?;
         let directory = File::open(self.home.join("loaded")).map_err(|error| error.to_string())?;
-        let (layout, gone) = (Layout::Folder(directory.into()), "the image was removed");
+        let (layout, gone) = (Layout::Directory(directory.into()), "the image was removed");
         let mut draft = layout
             .of_oci(self.manifest(id).ok_or(gone)?, name, Naming::Whole)?
             .ok_or(gone)?;

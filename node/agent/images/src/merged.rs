@@ -84,7 +84,7 @@ impl Merged {
         let whiteout = [GONE, name.as_bytes()].concat();
         for parent in &self.directories {
             let path = parent.join(name);
-            match fs::symlink_metadata(&path).map(|about| about.file_type()) {
+            match fs::symlink_metadata(&path).map(|metadata| metadata.file_type()) {
                 Ok(kind) if kind.is_dir() => directories.push(path),
                 Ok(kind) if kind.is_char_device() || !directories.is_empty() => break,
                 Ok(_) => return Child::File(path),

@@ -92,7 +92,7 @@ impl Images {
         let own = Endpoint::of_name(name);
         for place in &self.sources.places {
             let found = match place {
-                Place::Folder(folder) => Images::find_in_folder(folder, name, consume),
+                Place::Directory(directory) => Images::find_in_directory(directory, name, consume),
                 Place::Registry(uri) => match Endpoint::of_mirror(uri, name) {
                     // The registry in the name comes last.
                     Some(mirror) if own.as_ref() != Some(&mirror) => self.ask_registry(
@@ -130,12 +130,12 @@ impl Images {
         }
     }
 
-    fn find_in_folder<T>(
-        folder: &Path,
+    fn find_in_directory<T>(
+        directory: &Path,
         name: &ImageName,
         consume: Consumer<'_, T>,
     ) -> Result<Option<T>, String> {
-        for (path, naming) in places(folder, name) {
+        for (path, naming) in places(directory, name) {
             let failed = |why: String| format!("{}: {why}", path.display());
             let layout = Layout::open(&path).map_err(|error| failed(error.to_string()))?;
             let Some(layout) = layout else {
@@ -157,7 +157,7 @@ impl Images {
         first: Option<u32>,
         allowance: &Allowance,
     ) -> Result<Pulled<'_>, String> {
-        let bring = |layer: &Part, plain: &Digest, tree: Tree| {
+        let unpack_layer = |layer: &Part, plain: &Digest, tree: Tree| {
             let part = layout
                 .part(&layer.name)
                 .map_err(|error| error.to_string())?;
@@ -166,7 +166,13 @@ impl Images {
             unpack(part, Expected { packed, plain }, tree, allowance)
                 .map_err(|error| error.to_string())
         };
-        self.build(Source { name, place: "" }, draft, first, allowance, bring)
+        self.build(
+            Source { name, place: "" },
+            draft,
+            first,
+            allowance,
+            unpack_layer,
+        )
     }
 
     /// A registry that does not answer is added to `unreachable`, with the key of its earlier answers.
@@ -212,7 +218,7 @@ impl Images {
         allowance: &Allowance,
     ) -> Result<Pulled<'_>, String> {
         let host = source.place;
-        let bring = |layer: &(Digest, u64), plain: &Digest, tree: Tree| {
+        let unpack_layer = |layer: &(Digest, u64), plain: &Digest, tree: Tree| {
             let (blob, mut origin) = (
                 resolved::layer(host, layer),
                 registry::Layer(registry, &layer.0),
@@ -228,7 +234,13 @@ impl Images {
                 .and_then(|file| unpack(file, Expected { packed, plain }, tree, allowance))
                 .map_err(|error| error.to_string())
         };
-        self.build(source, &resolved.into_draft(), first, allowance, bring)
+        self.build(
+            source,
+            &resolved.into_draft(),
+            first,
+            allowance,
+            unpack_layer,
+        )
     }
 
     /// Has all layers of an image unpacked, those that are missing by `bring`, and then believes that it is there.
@@ -238,7 +250,7 @@ impl Images {
         draft: &Draft<Layer>,
         first: Option<u32>,
         allowance: &Allowance,
-        bring: impl Fn(&Layer, &Digest, Tree) -> Result<(), String>,
+        unpack_layer: impl Fn(&Layer, &Digest, Tree) -> Result<(), String>,
     ) -> Result<Pulled<'_>, String> {
         let config: Config = parse(&draft.config)?;
         crate::platform::check_image(name, &draft.config)?;
@@ -254,9 +266,9 @@ impl Images {
         let (count, mut lower) = (layers.len(), Vec::new());
         for ((layer, plain), id) in wanted.into_iter().zip(&layers) {
             let stored = name_of(id, first);
-            self.layers.need(&stored, allowance, place, |to| {
+            self.layers.ensure(&stored, allowance, place, |to| {
                 let tree = Tree::new(to, &lower, first).map_err(|error| error.to_string())?;
-                bring(layer, plain, tree)?;
+                unpack_layer(layer, plain, tree)?;
                 tracing::info!(image = %name, "unpacked layer {} of {count}", lower.len() + 1);
                 Ok(())
             })?;

@@ -18,14 +18,14 @@ const FLAGS: OFlags = OFlags::RDONLY
 ///
 /// # Errors
 /// The disk's: some of it may be left.
-pub fn remove_tree(folder: &Path) -> io::Result<()> {
-    let top = match rustix::fs::openat(CWD, folder, FLAGS, Mode::empty()) {
+pub fn remove_tree(directory: &Path) -> io::Result<()> {
+    let top = match rustix::fs::openat(CWD, directory, FLAGS, Mode::empty()) {
         Err(Errno::NOENT) => return Ok(()),
         top => top?,
     };
     let mut lifted = 0;
     while remove_once(&top, &mut lifted)? {}
-    fs::remove_dir(folder)
+    fs::remove_dir(directory)
 }
 
 /// Removes what is in a folder, and lifts the folders that are in its folders to their place. Says whether there was
@@ -39,18 +39,18 @@ fn remove_once(top: &OwnedFd, lifted: &mut u64) -> io::Result<bool> {
             continue;
         }
         found = true;
-        if !is_folder(top, name)? {
+        if !is_directory(top, name)? {
             rustix::fs::unlinkat(top, name, AtFlags::empty())?;
             continue;
         }
-        let folder = rustix::fs::openat(top, name, FLAGS, Mode::empty())?;
-        for entry in Dir::read_from(&folder)? {
+        let directory = rustix::fs::openat(top, name, FLAGS, Mode::empty())?;
+        for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let inner = entry.file_name();
             match inner.to_bytes() {
                 b"." | b".." => {}
-                _ if is_folder(&folder, inner)? => lift(&folder, inner, top, lifted)?,
-                _ => rustix::fs::unlinkat(&folder, inner, AtFlags::empty())?,
+                _ if is_directory(&directory, inner)? => lift(&directory, inner, top, lifted)?,
+                _ => rustix::fs::unlinkat(&directory, inner, AtFlags::empty())?,
             }
         }
         // One that was filled while it was read is met again.
@@ -62,13 +62,13 @@ fn remove_once(top: &OwnedFd, lifted: &mut u64) -> io::Result<bool> {
     Ok(found)
 }
 
-fn is_folder(folder: &OwnedFd, name: &std::ffi::CStr) -> io::Result<bool> {
-    let stat = rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW)?;
+fn is_directory(directory: &OwnedFd, name: &std::ffi::CStr) -> io::Result<bool> {
+    let stat = rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
 }
 
 fn lift(
-    folder: &OwnedFd,
+    directory: &OwnedFd,
     name: &std::ffi::CStr,
     top: &OwnedFd,
     lifted: &mut u64,
@@ -76,7 +76,7 @@ fn lift(
     loop {
         *lifted += 1;
         let place = format!("lifted-{lifted}");
-        match rustix::fs::renameat_with(folder, name, top, &place, RenameFlags::NOREPLACE) {
+        match rustix::fs::renameat_with(directory, name, top, &place, RenameFlags::NOREPLACE) {
             // Whoever filled it may have known this name.
             Err(Errno::EXIST) => {}
             done => return Ok(done?),
@@ -89,21 +89,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn depth_is_no_protection() {
+    fn a_very_deep_tree_is_removed() {
         let home = tempfile::tempdir().unwrap();
-        let folder = home.path().join("deep");
-        fs::create_dir_all(folder.join("lifted-2/x")).unwrap();
-        fs::write(folder.join("lifted-1"), "a").unwrap();
-        std::os::unix::fs::symlink("/etc", folder.join("link")).unwrap();
+        let directory = home.path().join("deep");
+        fs::create_dir_all(directory.join("lifted-2/x")).unwrap();
+        fs::write(directory.join("lifted-1"), "a").unwrap();
+        std::os::unix::fs::symlink("/etc", directory.join("link")).unwrap();
         let flags = OFlags::PATH | OFlags::DIRECTORY;
-        let mut at = rustix::fs::open(&folder, flags, Mode::empty()).unwrap();
+        let mut at = rustix::fs::open(&directory, flags, Mode::empty()).unwrap();
         for _ in 0..5_000 {
             rustix::fs::mkdirat(&at, "x", Mode::RWXU).unwrap();
             at = rustix::fs::openat(&at, "x", flags, Mode::empty()).unwrap();
         }
-        remove_tree(&folder).unwrap();
+        remove_tree(&directory).unwrap();
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
         assert!(Path::new("/etc/passwd").exists());
-        remove_tree(&folder).unwrap();
+        remove_tree(&directory).unwrap();
     }
 }

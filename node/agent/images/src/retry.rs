@@ -106,7 +106,7 @@ impl Retries {
         let Failure::Transient(error, asked) = failure else {
             return Err(failure);
         };
-        let pause = (limits::TRY_AGAIN * (1 << self.failed)).max(asked.unwrap_or_default());
+        let pause = (limits::RETRY_BACKOFF * (1 << self.failed)).max(asked.unwrap_or_default());
         self.failed += 1;
         if pause > limits::RETRY_AFTER {
             let why = format!("{error} (Retry-After is {} s)", pause.as_secs());

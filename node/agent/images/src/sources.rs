@@ -23,7 +23,7 @@ pub struct Sources {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
     /// A folder of this machine.
-    Folder(PathBuf),
+    Directory(PathBuf),
     /// A registry.
     Registry(Uri),
 }
@@ -50,7 +50,7 @@ impl Place {
     pub fn parse(text: &str) -> Result<Place, String> {
         let path = text.strip_prefix("file://").unwrap_or(text);
         if path.starts_with('/') && !path.contains('\0') {
-            return Ok(Place::Folder(PathBuf::from(path)));
+            return Ok(Place::Directory(PathBuf::from(path)));
         }
         let wrong =
             || format!("'{text}' is neither a URL such as https://HOST:PORT nor an absolute path");
@@ -68,7 +68,7 @@ impl Place {
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Folder(path) => path.display().fmt(f),
+            Place::Directory(path) => path.display().fmt(f),
             Place::Registry(uri) => f.write_str(uri.to_string().trim_end_matches('/')),
         }
     }
@@ -83,19 +83,19 @@ impl Sources {
         };
         let bare = name.trim_matches(['[', ']']);
         let is_here = bare == "localhost" || bare.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-        let is_told = |place: &Place| match place {
+        let is_configured = |place: &Place| match place {
             Place::Registry(uri) => {
                 let own = uri.authority().map(http::uri::Authority::as_str);
                 uri.scheme_str() == Some("http") && own == Some(host)
             }
-            Place::Folder(_) => false,
+            Place::Directory(_) => false,
         };
         is_here
             || self
                 .insecure
                 .iter()
                 .any(|plain| plain == host || plain == name)
-            || self.places.iter().any(is_told)
+            || self.places.iter().any(is_configured)
     }
 }
 
@@ -104,13 +104,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_urls_and_folders() {
+    fn places_are_urls_and_directories() {
         for text in ["https://a.example", "http://h:5000/hub", "/srv/images"] {
             assert_eq!(Place::parse(text).unwrap().to_string(), text);
         }
         assert_eq!(
             Place::parse("file:///srv"),
-            Ok(Place::Folder("/srv".into()))
+            Ok(Place::Directory("/srv".into()))
         );
         for bad in ["", "srv", "ftp://a", "https://u:p@a", "https://a?b"] {
             assert!(Place::parse(bad).is_err(), "{bad}");
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_is_near_or_named_needs_no_tls() {
+    fn only_loopback_and_configured_registries_are_insecure() {
         let sources = Sources {
             places: vec![Place::parse("http://m:80").unwrap()],
             insecure: vec!["a".to_owned(), "b:1".to_owned()],

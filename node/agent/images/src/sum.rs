@@ -8,17 +8,17 @@ use shoal_agent::image::Digest;
 use crate::allowance::Allowance;
 
 /// Reads, and knows what was read.
-pub struct Summed<'a, R> {
+pub struct HashingReader<'a, R> {
     inner: R,
     sum: Context,
     length: u64,
     allowance: &'a Allowance,
 }
 
-impl<'a, R: Read> Summed<'a, R> {
+impl<'a, R: Read> HashingReader<'a, R> {
     /// From here on.
-    pub fn new(inner: R, allowance: &'a Allowance) -> Summed<'a, R> {
-        Summed {
+    pub fn new(inner: R, allowance: &'a Allowance) -> HashingReader<'a, R> {
+        HashingReader {
             inner,
             sum: Context::new(&SHA256),
             length: 0,
@@ -36,7 +36,7 @@ impl<'a, R: Read> Summed<'a, R> {
     }
 }
 
-impl<R: Read> Read for Summed<'_, R> {
+impl<R: Read> Read for HashingReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.inner.read(buffer)?;
         self.sum.update(&buffer[..length]);

@@ -30,7 +30,7 @@ const TASK: ContainerId = ContainerId(7);
 type Entry<'a> = (&'a str, EntryType, &'a str);
 
 const FILE: EntryType = EntryType::Regular;
-const FOLDER: EntryType = EntryType::Directory;
+const DIRECTORY: EntryType = EntryType::Directory;
 
 /// Whether this test can do what an agent with images does.
 fn is_root() -> bool {
@@ -67,12 +67,12 @@ fn layer(entries: &[Entry<'_>]) -> Vec<u8> {
 }
 
 fn unpacked(home: &Path, layer: &[u8], expected: Expected<'_>) -> Result<PathBuf, String> {
-    let folder = home.join(digest_of(layer).hexadecimal());
-    fs::create_dir_all(&folder).unwrap();
+    let directory = home.join(digest_of(layer).hexadecimal());
+    fs::create_dir_all(&directory).unwrap();
     let allowance = Allowance::new(home, Cancel::default());
-    let tree = Tree::new(&folder, &[], None).unwrap();
+    let tree = Tree::new(&directory, &[], None).unwrap();
     let done = unpack(layer, expected, tree, &allowance);
-    done.map(|()| folder).map_err(|error| error.to_string())
+    done.map(|()| directory).map_err(|error| error.to_string())
 }
 
 fn plain(home: &Path, entries: &[Entry<'_>]) -> Result<PathBuf, String> {
@@ -86,7 +86,7 @@ fn plain(home: &Path, entries: &[Entry<'_>]) -> Result<PathBuf, String> {
 }
 
 #[test]
-fn a_layer_never_leaves_its_folder() {
+fn a_layer_cannot_escape_its_directory() {
     if !is_root() {
         return;
     }
@@ -106,14 +106,17 @@ fn a_layer_never_leaves_its_folder() {
         ("null", EntryType::Char, ""),
         ("disk", EntryType::Block, ""),
     ];
-    let folder = plain(home.path(), &taken).unwrap();
+    let directory = plain(home.path(), &taken).unwrap();
     for name in ["up", "absolute", "file"] {
-        let about = fs::symlink_metadata(folder.join(name)).unwrap();
-        assert!(about.is_file(), "{name}");
-        assert_eq!((about.uid(), about.gid(), about.mtime()), (5, 6, 1_000));
-        assert_eq!(about.permissions().mode() & 0o7777, 0o755);
+        let metadata = fs::symlink_metadata(directory.join(name)).unwrap();
+        assert!(metadata.is_file(), "{name}");
+        assert_eq!(
+            (metadata.uid(), metadata.gid(), metadata.mtime()),
+            (5, 6, 1_000)
+        );
+        assert_eq!(metadata.permissions().mode() & 0o7777, 0o755);
     }
-    assert!(!folder.join("null").exists() && !folder.join("disk").exists());
+    assert!(!directory.join("null").exists() && !directory.join("disk").exists());
     for refused in [
         &[("way", link, out), ("way/new", FILE, "x")][..],
         &[("way", link, out), ("way/.wh.file", FILE, "")],
@@ -121,7 +124,7 @@ fn a_layer_never_leaves_its_folder() {
         &[("name", EntryType::Link, file)],
         &[("name", EntryType::Link, "../outside/file")],
         &[("a/..", FILE, "x")],
-        &[("a", FOLDER, ""), ("a", FILE, "x")],
+        &[("a", DIRECTORY, ""), ("a", FILE, "x")],
     ] {
         assert!(plain(home.path(), refused).is_err(), "{refused:?}");
     }
@@ -130,7 +133,7 @@ fn a_layer_never_leaves_its_folder() {
 }
 
 #[test]
-fn only_what_was_promised_is_taken() {
+fn a_layer_must_match_its_digests_and_size() {
     if !is_root() {
         return;
     }
@@ -154,7 +157,7 @@ fn only_what_was_promised_is_taken() {
 
 /// An archive of one block may stand for more than any disk has.
 #[test]
-fn what_is_not_in_the_archive_counts_too() {
+fn sparse_holes_count_towards_the_size_limit() {
     let mut header = tar::Header::new_gnu();
     // Nobody wants it, so that it would be read and not written.
     header.set_path(".wh..wh.a").unwrap();
@@ -192,9 +195,9 @@ fn layers_hide_what_is_below_them() {
         ("full/.wh..wh..opq", FILE, ""),
         ("full/new", FILE, "2"),
         (".wh.again", FILE, ""),
-        ("again", FOLDER, ""),
+        ("again", DIRECTORY, ""),
         ("again/new", FILE, "2"),
-        ("turned", FOLDER, ""),
+        ("turned", DIRECTORY, ""),
         ("other", EntryType::Link, "again/new"),
     ];
     let both = [&low[..], &high].map(|entries| plain(home.path(), entries).unwrap());
@@ -202,8 +205,8 @@ fn layers_hide_what_is_below_them() {
     fs::create_dir(&whole).unwrap();
     let allowance = Allowance::new(home.path(), Cancel::default());
     copy(&both, &whole, &allowance).unwrap();
-    let names = |folder: &str| {
-        let names = layers::names(&whole.join(folder));
+    let names = |directory: &str| {
+        let names = layers::names(&whole.join(directory));
         names.into_iter().collect::<Vec<String>>().join(" ")
     };
     assert_eq!(names(""), "again full kept other turned");
@@ -212,10 +215,10 @@ fn layers_hide_what_is_below_them() {
         ("new".into(), "new".into())
     );
     assert_eq!(names("turned"), "");
-    let about = |name: &str| fs::metadata(whole.join(name)).unwrap();
-    assert_eq!(about("other").ino(), about("again/new").ino());
+    let metadata = |name: &str| fs::metadata(whole.join(name)).unwrap();
+    assert_eq!(metadata("other").ino(), metadata("again/new").ino());
     assert_ne!(
-        about("other").ino(),
+        metadata("other").ino(),
         fs::metadata(both[1].join("other")).unwrap().ino()
     );
 }
@@ -275,7 +278,7 @@ fn parts(layers: &[Vec<u8>], process: &Value) -> (Value, BTreeMap<String, Vec<u8
 /// An agent that has images from this folder.
 fn agent(home: &Path, images: &Path) -> Images {
     let sources = Sources {
-        places: vec![Place::Folder(images.to_owned())],
+        places: vec![Place::Directory(images.to_owned())],
         ..Sources::default()
     };
     Images::new(home, sources)
@@ -284,16 +287,16 @@ fn agent(home: &Path, images: &Path) -> Images {
 #[test]
 fn a_digest_finds_what_is_kept_under_a_tag() {
     let images = tempfile::tempdir().unwrap();
-    let folder = images.path().join("shop/app:2");
-    fs::create_dir_all(&folder).unwrap();
+    let directory = images.path().join("shop/app:2");
+    fs::create_dir_all(&directory).unwrap();
     let name = format!("shop/app@{}", digest_of(b""));
     let name = ImageName::parse(&name).unwrap();
     let places = layout::places(images.path(), &name);
-    assert!(places.iter().any(|(place, _)| *place == folder));
+    assert!(places.iter().any(|(place, _)| *place == directory));
 }
 
 #[test]
-fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
+fn images_are_pulled_from_a_directory_and_pruned_when_unused() {
     if !is_root() {
         return;
     }
@@ -307,11 +310,12 @@ fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
     )
     .unwrap();
     let (index, blobs) = parts(&[base], &Value::Null);
-    let folder = images.path().join("shop/app:2");
-    fs::create_dir_all(folder.join("blobs/sha256")).unwrap();
-    fs::write(folder.join("index.json"), index.to_string()).unwrap();
+    let directory = images.path().join("shop/app:2");
+    fs::create_dir_all(directory.join("blobs/sha256")).unwrap();
+    fs::write(directory.join("index.json"), index.to_string()).unwrap();
     for (digest, bytes) in &blobs {
-        fs::write(folder.join("blobs").join(digest.replace(':', "/")), bytes).unwrap();
+        let path = directory.join("blobs").join(digest.replace(':', "/"));
+        fs::write(path, bytes).unwrap();
     }
     let agent = agent(home.path(), images.path());
     let provide =
@@ -321,7 +325,9 @@ fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
     let owner = agent.owner(&root).unwrap().unwrap();
     assert_eq!((owner.uid, owner.gid), (33, 34));
     if root.stacked > 0 {
-        let lowest = agent.folder(TASK).join((root.stacked - 1).to_string());
+        let lowest = agent
+            .root_directory(TASK)
+            .join((root.stacked - 1).to_string());
         let mode = |name: &str| fs::metadata(lowest.join(name)).unwrap().mode() & 0o7777;
         assert_eq!((mode("mnt/mesos/sandbox"), mode("tmp")), (0o755, 0o1777));
         assert!(!lowest.join("a").exists(), "it is no layer");
@@ -333,7 +339,7 @@ fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
     );
     let other = provide("shop/app:2", ContainerId(8)).unwrap();
     assert_eq!(other.layers, root.layers[..1]);
-    agent.leave(ContainerId(8));
+    agent.release(ContainerId(8));
     // A task keeps its layers, and a name its image.
     let left = || layers::names(&home.path().join("images/layers")).len();
     let prune = |kept: &[&str]| {
@@ -348,28 +354,28 @@ fn images_come_from_a_folder_and_go_when_nobody_wants_them() {
         ),
         (2, 0)
     );
-    agent.leave(TASK);
+    agent.release(TASK);
     provide("shop/app:2", TASK).unwrap();
-    agent.leave(TASK);
+    agent.release(TASK);
     prune(&["shop/app:2"]);
     assert_eq!(left(), 1);
     // It is there without the folder that it came from.
     fs::remove_dir_all(images.path()).unwrap();
     provide("shop/app:2", TASK).unwrap();
-    agent.leave(TASK);
+    agent.release(TASK);
     prune(&[]);
     assert_eq!((left(), agent.root(TASK)), (0, None));
 }
 
 #[test]
-fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
+fn a_reused_root_has_no_files_of_the_previous_task() {
     if !is_root() {
         return;
     }
-    let (agent, _folders) = with_image();
+    let (agent, _directories) = with_image();
     let provide = |task, first| {
         let root = agent.provide(&Image::named("a:1"), task, first, &Cancel::default());
-        let number = fs::metadata(agent.folder(task)).unwrap().ino();
+        let number = fs::metadata(agent.root_directory(task)).unwrap().ino();
         (root.unwrap(), number)
     };
     let (root, number) = provide(TASK, Some(70_000));
@@ -378,13 +384,13 @@ fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
         return shoal_testkit::skip("needs overlayfs");
     }
     for name in ["changes", "work"] {
-        let folder = agent.folder(TASK).join(name);
-        fs::create_dir_all(folder.join("deep/secret")).unwrap();
-        std::os::unix::fs::chown(folder, Some(70_033), None).unwrap();
+        let directory = agent.root_directory(TASK).join(name);
+        fs::create_dir_all(directory.join("deep/secret")).unwrap();
+        std::os::unix::fs::chown(directory, Some(70_033), None).unwrap();
     }
-    let folder = fs::File::open(agent.folder(TASK)).unwrap();
-    agent.leave(TASK);
-    folder.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    let directory = fs::File::open(agent.root_directory(TASK)).unwrap();
+    agent.release(TASK);
+    directory.set_modified(SystemTime::UNIX_EPOCH).unwrap();
     assert_ne!(
         provide(ContainerId(8), None).1,
         number,
@@ -393,9 +399,9 @@ fn a_task_finds_nothing_of_the_one_whose_folder_it_has() {
     let next = ContainerId(9);
     assert_eq!(provide(next, Some(70_000)), (root.clone(), number));
     for name in ["changes", "work"] {
-        let folder = agent.folder(next).join(name);
-        assert!(layers::names(&folder).is_empty());
-        assert_eq!(fs::metadata(folder).unwrap().uid(), 70_000);
+        let directory = agent.root_directory(next).join(name);
+        assert!(layers::names(&directory).is_empty());
+        assert_eq!(fs::metadata(directory).unwrap().uid(), 70_000);
     }
     agent.sweep(&BTreeSet::new());
     assert_eq!(agent.root(next), Some(root), "it has just been made");
@@ -410,18 +416,18 @@ fn with_image() -> (Images, [tempfile::TempDir; 2]) {
 }
 
 #[test]
-fn a_folder_that_is_left_while_its_task_starts_again_is_kept_whole_or_not_at_all() {
+fn a_root_released_during_a_restart_is_kept_whole_or_not_at_all() {
     if !is_root() {
         return;
     }
-    let (agent, _folders) = with_image();
+    let (agent, _directories) = with_image();
     let provide = || agent.provide(&Image::named("a:1"), TASK, None, &Cancel::default());
     if provide().unwrap().stacked == 0 {
         // Without overlayfs each has a copy, and none is kept.
         return shoal_testkit::skip("needs overlayfs");
     }
     let mut seen = 0;
-    let whole = layers::names(&agent.folder(TASK));
+    let whole = layers::names(&agent.root_directory(TASK));
     let together = std::sync::Barrier::new(2);
     for round in 0..300 {
         provide().unwrap();
@@ -429,13 +435,13 @@ fn a_folder_that_is_left_while_its_task_starts_again_is_kept_whole_or_not_at_all
             scope.spawn(|| {
                 together.wait();
                 (0..round * 20).for_each(|_| std::hint::spin_loop());
-                agent.leave(TASK);
+                agent.release(TASK);
             });
             together.wait();
             // It fails if its new folder is the one that is left.
             drop(provide());
         });
-        for kept in agent.spare.stale(Instant::now() + limits::SPARE_ROOT_FOR) {
+        for kept in agent.spare.stale(Instant::now() + limits::SPARE_ROOT_TTL) {
             assert_eq!(layers::names(&kept), whole, "in round {round}");
             remove_tree(&kept).unwrap();
             seen += 1;
@@ -445,11 +451,11 @@ fn a_folder_that_is_left_while_its_task_starts_again_is_kept_whole_or_not_at_all
 }
 
 #[test]
-fn what_an_earlier_life_had_begun_goes_at_once() {
+fn leftovers_of_a_previous_agent_process_are_removed_at_once() {
     let (earlier, [home, images]) = with_image();
     earlier.layers.make().unwrap();
     let begin = |agent: &Images| {
-        let path = agent.layers.new_path();
+        let path = agent.layers.temporary_path();
         fs::create_dir_all(path.join("half")).unwrap();
         path
     };
@@ -544,7 +550,7 @@ impl Registry {
 }
 
 #[test]
-fn a_registry_is_told_who_asks_and_may_break_off() {
+fn a_pull_authenticates_and_resumes_after_a_broken_connection() {
     if !is_root() {
         return;
     }

@@ -11,7 +11,7 @@ use crate::allowance::Allowance;
 use crate::attributes::Attribute;
 use crate::limits;
 use crate::pax::Headers;
-use crate::sum::Summed;
+use crate::sum::HashingReader;
 use crate::tree::{About, Tree};
 
 /// What a layer must be.
@@ -33,7 +33,7 @@ pub fn unpack(
     mut tree: Tree,
     allowance: &Allowance,
 ) -> io::Result<()> {
-    let mut packed = BufReader::new(Summed::new(from, allowance));
+    let mut packed = BufReader::new(HashingReader::new(from, allowance));
     // Media types are often wrong, so the content decides. Source: containerd.
     let plain: Box<dyn Read> = match packed.fill_buf()? {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(&mut packed)),
@@ -70,7 +70,7 @@ fn unpack_plain(
     tree: &mut Tree,
     allowance: &Allowance,
 ) -> io::Result<(Digest, u64)> {
-    let mut from = Summed::new(from, allowance);
+    let mut from = HashingReader::new(from, allowance);
     unpack_files(&mut from, tree, allowance)?;
     from.finish()
 }
@@ -95,7 +95,7 @@ fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::
             allowance.take(entry.size())?;
         }
         let path = entry.path_bytes().into_owned();
-        allowance.take_way(&path)?;
+        allowance.take_parents(&path)?;
         add(&mut entry, &path, &attributes, tree, allowance).map_err(|error| {
             let path = String::from_utf8_lossy(&path).into_owned();
             io::Error::new(error.kind(), format!("'{}': {error}", path.escape_debug()))

@@ -48,7 +48,7 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     let folder = Folder::new()?;
     let files = Files::make(folder.path())?;
     let sources = Sources {
-        places: vec![Place::Folder(files.images.clone())],
+        places: vec![Place::Directory(files.images.clone())],
         ..Sources::default()
     };
     let isolation = Isolation::of(Some(&HELD)).map_err(failed)?;

@@ -99,7 +99,7 @@ impl Downloads {
                 Some(entry) => return self.finish(entry, Some(origin), retries).await,
                 // Without a digest, the other task's result is of no use.
                 None if blob.digest.is_none() => blob.id = digest_of(blob.name().as_bytes()),
-                None => sleep(limits::LOOK).await,
+                None => sleep(limits::WAIT_POLL).await,
             }
         }
     }

@@ -23,7 +23,7 @@ use crate::fetch::limits;
 /// The kept files of an agent.
 #[derive(Debug)]
 pub struct Cache {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Bytes of all of them.
     most: u64,
     /// Files that a task looks at, or fetches.
@@ -44,12 +44,12 @@ pub struct Version {
 
 /// The place of one file, which one task at a time has.
 #[derive(Debug)]
-pub struct Place<'a> {
+pub struct Slot<'a> {
     cache: &'a Cache,
     name: String,
 }
 
-impl Drop for Place<'_> {
+impl Drop for Slot<'_> {
     fn drop(&mut self) {
         let mut busy = (self.cache.busy.lock()).unwrap_or_else(PoisonError::into_inner);
         busy.remove(&self.name);
@@ -57,15 +57,15 @@ impl Drop for Place<'_> {
 }
 
 /// The end of the name of what is known of a file.
-const ABOUT: &str = "json";
+const METADATA: &str = "json";
 /// The extension of a file that is being staged.
 const PARTIAL: &str = "partial";
 
 impl Cache {
     /// One in this folder, with what is there, and room for so many bytes.
-    pub fn new(folder: PathBuf, most: u64) -> Cache {
+    pub fn new(directory: PathBuf, most: u64) -> Cache {
         Cache {
-            folder,
+            directory,
             most,
             busy: Mutex::default(),
             downloads: None,
@@ -92,19 +92,19 @@ impl Cache {
     ///
     /// # Errors
     /// Nobody wants the file any more.
-    pub(super) fn place(&self, user: u32, uri: &str, budget: &mut Budget) -> io::Result<Place<'_>> {
+    pub(super) fn slot(&self, user: u32, uri: &str, budget: &mut Budget) -> io::Result<Slot<'_>> {
         let mut sum = Context::new(&SHA256);
         sum.update(format!("{user} {uri}").as_bytes());
         let name = hexadecimal(sum);
         loop {
             let mut busy = self.busy.lock().unwrap_or_else(PoisonError::into_inner);
             if busy.insert(name.clone()) {
-                return Ok(Place { cache: self, name });
+                return Ok(Slot { cache: self, name });
             }
             drop(busy);
             budget.renew();
             budget.take(0)?;
-            std::thread::sleep(limits::FETCH_LOOK);
+            std::thread::sleep(limits::FETCH_POLL);
         }
     }
 
@@ -113,18 +113,18 @@ impl Cache {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&self.folder)?;
-        Ok(&self.folder)
+            .create(&self.directory)?;
+        Ok(&self.directory)
     }
 
     /// Removes what was used longest ago, until so many bytes more fit.
     fn make_room(&self, bytes: u64) -> io::Result<()> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
-            let about = entry.metadata()?;
+            let metadata = entry.metadata()?;
             if entry.path().extension().is_none() {
-                files.push((about.modified()?, about.len(), entry.path()));
+                files.push((metadata.modified()?, metadata.len(), entry.path()));
             } else if entry.path().extension().is_some_and(|it| it == PARTIAL)
                 && !self.is_busy(&entry.path())
             {
@@ -139,23 +139,23 @@ impl Cache {
                 break;
             }
             fs::remove_file(&path)?;
-            let _none = fs::remove_file(path.with_extension(ABOUT));
+            let _none = fs::remove_file(path.with_extension(METADATA));
             all -= length;
         }
         Ok(())
     }
 }
 
-impl Place<'_> {
+impl Slot<'_> {
     fn path(&self) -> PathBuf {
-        self.cache.folder.join(&self.name)
+        self.cache.directory.join(&self.name)
     }
 
     /// What is known of the file, if it is kept.
     pub fn known<T: DeserializeOwned>(&self) -> Option<T> {
-        let about = fs::read(self.path().with_extension(ABOUT)).ok()?;
+        let metadata = fs::read(self.path().with_extension(METADATA)).ok()?;
         let there = self.path().is_file();
-        serde_json::from_slice(&about).ok().filter(|_| there)
+        serde_json::from_slice(&metadata).ok().filter(|_| there)
     }
 
     /// Copies the kept file; false if it is not what it was, and then it is gone.
@@ -175,8 +175,8 @@ impl Place<'_> {
             return Ok(true);
         }
         tracing::warn!(file = %self.path().display(), "a cached file has changed on disk");
-        self.forget();
-        budget.take_back(to)?;
+        self.remove();
+        budget.discard(to)?;
         Ok(false)
     }
 
@@ -187,28 +187,28 @@ impl Place<'_> {
 
     pub(super) fn describe(&self, version: &impl Serialize) -> io::Result<()> {
         fs::write(
-            self.path().with_extension(ABOUT),
+            self.path().with_extension(METADATA),
             serde_json::to_vec(version)?,
         )
     }
 
     /// Removes the file.
-    pub fn forget(&self) {
+    pub fn remove(&self) {
         let _none = fs::remove_file(self.path());
-        let _none = fs::remove_file(self.path().with_extension(ABOUT));
+        let _none = fs::remove_file(self.path().with_extension(METADATA));
     }
 
     /// Keeps a file that was fetched. One that does not fit is not kept.
     pub fn keep(&self, file: &Path, version: &impl Serialize) {
         if let Err(error) = self.try_keep(file, version) {
             tracing::warn!(%error, "cannot cache a fetched file for later tasks");
-            self.forget();
+            self.remove();
         }
     }
 
     fn try_keep(&self, file: &Path, version: &impl Serialize) -> io::Result<()> {
         let length = fs::metadata(file)?.len();
-        self.forget();
+        self.remove();
         if length > self.cache.most {
             return Ok(());
         }

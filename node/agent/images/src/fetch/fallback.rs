@@ -12,7 +12,7 @@ use shoal_host::cancel::Cancel;
 use shoal_http::client::{self, Client, Options};
 use tokio::runtime::Handle;
 
-use super::{Budget, Counted, Order, digest, limits, shown, source};
+use super::{Budget, Counted, FetchOptions, digest, limits, redact, source};
 
 /// Downloads the remote files of which `directory` has no copy yet. It blocks.
 ///
@@ -25,7 +25,7 @@ pub fn keep_copies(
     cancel: Cancel,
 ) -> Result<(), String> {
     let budget = &mut Budget::new(directory, None, cancel);
-    let order = Order {
+    let options = FetchOptions {
         owner: None,
         reader: None,
         cache: Some(cache),
@@ -40,47 +40,47 @@ pub fn keep_copies(
             return Ok(());
         }
         replace(&copy, "first", |file, path| {
-            super::bring(from, digest.as_deref(), file, path, order, budget)
+            super::retrieve(from, digest.as_deref(), file, path, options, budget)
         })
     };
     uris.iter().try_for_each(|uri| {
         keep(&uri.value)
-            .map_err(|error| format!("failed to fetch '{}': {error}", shown(&uri.value)))
+            .map_err(|error| format!("failed to fetch '{}': {error}", redact(&uri.value)))
     })
 }
 
-/// Writes what `uri` names to `file` at `path`. With [`Order::fallback`], it uses and renews the copy there.
-pub(super) fn bring(
+/// Writes what `uri` names to `file` at `path`. With [`FetchOptions::fallback`], it uses and renews the copy there.
+pub(super) fn retrieve(
     uri: &str,
     file: &mut File,
     path: &Path,
-    order: Order<'_>,
+    options: FetchOptions<'_>,
     budget: &mut Budget,
 ) -> io::Result<()> {
     let (from, digest) = digest(uri)?;
-    let Some(copy) = order
+    let Some(copy) = options
         .fallback
         .map(|it| copy_of(it, uri))
         .filter(|it| it.exists())
     else {
-        return super::bring(from, digest.as_deref(), file, path, order, budget);
+        return super::retrieve(from, digest.as_deref(), file, path, options, budget);
     };
     // A file with a digest cannot have changed.
     if digest.is_none() {
-        let Err(error) =
-            ask_server(from).and_then(|()| super::bring(from, None, file, path, order, budget))
+        let Err(error) = ask_server(from)
+            .and_then(|()| super::retrieve(from, None, file, path, options, budget))
         else {
             let renewed = replace(&copy, "next", |to, _| {
                 budget.reserve.take(fs::metadata(path)?.len())?;
                 io::copy(&mut File::open(path)?, to).map(drop)
             });
             if let Err(error) = renewed {
-                tracing::warn!(url = shown(uri), %error, "cannot renew the copy of a job's file");
+                tracing::warn!(url = redact(uri), %error, "cannot renew the copy of a job's file");
             }
             return Ok(());
         };
-        tracing::warn!(url = shown(uri), %error, "cannot fetch a job's file; using the last copy");
-        budget.take_back(file)?;
+        tracing::warn!(url = redact(uri), %error, "cannot fetch a job's file; using the last copy");
+        budget.discard(file)?;
     }
     io::copy(
         &mut Counted {

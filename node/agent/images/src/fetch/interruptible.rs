@@ -14,7 +14,7 @@ pub struct Interruptible<R>(pub R, pub Cancel);
 
 impl<R: Read + AsFd> Read for Interruptible<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let pause = Timespec::try_from(limits::FETCH_LOOK).ok();
+        let pause = Timespec::try_from(limits::FETCH_POLL).ok();
         while !self.1.is_cancelled() {
             match poll(&mut [PollFd::new(&self.0, PollFlags::IN)], pause.as_ref()) {
                 Ok(0) | Err(Errno::INTR) => {}

@@ -97,7 +97,7 @@ impl Budget {
     }
 
     /// Empties a file that is to be written again; what was in it counts no more.
-    fn take_back(&mut self, file: &mut File) -> io::Result<()> {
+    fn discard(&mut self, file: &mut File) -> io::Result<()> {
         self.bytes += file.stream_position()?;
         file.set_len(0)?;
         file.rewind()
@@ -130,7 +130,7 @@ impl<R: Read> Read for Counted<'_, R> {
 
 /// For whom is fetched, and what may be kept of it.
 #[derive(Clone, Copy, Debug)]
-pub struct Order<'a> {
+pub struct FetchOptions<'a> {
     /// Everything will be its.
     pub owner: Option<&'a Identity>,
     /// The user that reads local files, if it is not `owner`.
@@ -152,18 +152,23 @@ pub struct Order<'a> {
 ///
 /// # Errors
 /// For people: which URI, and why.
-pub fn fetch(uris: &[Uri], sandbox: &Path, order: Order<'_>, cancel: Cancel) -> Result<(), String> {
-    let mut budget = Budget::new(sandbox, order.quota, cancel);
-    let tree = Tree::new(sandbox, order.owner);
+pub fn fetch(
+    uris: &[Uri],
+    sandbox: &Path,
+    options: FetchOptions<'_>,
+    cancel: Cancel,
+) -> Result<(), String> {
+    let mut budget = Budget::new(sandbox, options.quota, cancel);
+    let tree = Tree::new(sandbox, options.owner);
     for uri in uris {
-        fetch_one(uri, &tree, order, &mut budget)
-            .map_err(|error| format!("failed to fetch '{}': {error}", shown(&uri.value)))?;
+        fetch_one(uri, &tree, options, &mut budget)
+            .map_err(|error| format!("failed to fetch '{}': {error}", redact(&uri.value)))?;
     }
     Ok(())
 }
 
 /// A URI without its login: logs and status updates have more readers than the task has.
-fn shown(uri: &str) -> String {
+fn redact(uri: &str) -> String {
     let Some((scheme, rest)) = uri.split_once("://") else {
         return uri.to_owned();
     };
@@ -174,13 +179,18 @@ fn shown(uri: &str) -> String {
     }
 }
 
-fn fetch_one(uri: &Uri, tree: &Tree<'_>, order: Order<'_>, budget: &mut Budget) -> io::Result<()> {
+fn fetch_one(
+    uri: &Uri,
+    tree: &Tree<'_>,
+    options: FetchOptions<'_>,
+    budget: &mut Budget,
+) -> io::Result<()> {
     let name = Path::new(&*uri.file);
     let mode = if uri.executable { 0o755 } else { 0o644 };
     budget.take_file(tree)?;
     let mut file = tree.create(name, mode)?;
     let path = tree.path(name)?;
-    fallback::bring(&uri.value, &mut file, &path, order, budget)?;
+    fallback::retrieve(&uri.value, &mut file, &path, options, budget)?;
     drop(file);
     if !uri.extract || uri.executable {
         return Ok(());
@@ -204,66 +214,64 @@ fn digest(uri: &str) -> io::Result<(&str, Option<String>)> {
 }
 
 /// Writes to a file what a URI names: what was kept of it, if that is still it.
-fn bring(
+fn retrieve(
     from: &str,
     digest: Option<&str>,
     file: &mut File,
     path: &Path,
-    order: Order<'_>,
+    options: FetchOptions<'_>,
     budget: &mut Budget,
 ) -> io::Result<()> {
-    let may_be_kept = digest.is_some() || order.kept.iter().any(|kept| &**kept == from);
-    let user = order.owner.map_or(0, |owner| owner.uid);
+    let may_be_kept = digest.is_some() || options.kept.iter().any(|kept| &**kept == from);
+    let user = options.owner.map_or(0, |owner| owner.uid);
     // What is on the machine anyway is not kept twice.
-    let cache = order
+    let cache = options
         .cache
         .filter(|_| may_be_kept && source::is_remote(from));
-    let place = cache
-        .map(|cache| cache.place(user, from, budget))
+    let slot = cache
+        .map(|cache| cache.slot(user, from, budget))
         .transpose()?;
-    let mut known = place
-        .as_ref()
-        .and_then(cache::Place::known::<cache::Version>);
-    if let (Some(place), Some(version)) = (&place, &known)
+    let mut known = slot.as_ref().and_then(cache::Slot::known::<cache::Version>);
+    if let (Some(slot), Some(version)) = (&slot, &known)
         && digest == Some(version.sum.as_str())
     {
-        if place.copy(version, file, budget)? {
+        if slot.copy(version, file, budget)? {
             return Ok(());
         }
         known = None;
     }
-    let reader = order.reader.or(order.owner);
-    let mut fetched = match staged::take(from, order, file, budget)? {
+    let reader = options.reader.or(options.owner);
+    let mut fetched = match staged::take(from, options, file, budget)? {
         Some(version) => Fetched::Whole(version),
         None => source::copy(
             (from, digest),
-            order.cache,
+            options.cache,
             reader,
             known.as_ref(),
             file,
             budget,
         )?,
     };
-    if let (Fetched::Unchanged, Some(place), Some(version)) = (&fetched, &place, &known) {
-        if place.copy(version, file, budget)? {
+    if let (Fetched::Unchanged, Some(slot), Some(version)) = (&fetched, &slot, &known) {
+        if slot.copy(version, file, budget)? {
             return check(digest, &version.sum);
         }
-        fetched = source::copy((from, digest), order.cache, reader, None, file, budget)?;
+        fetched = source::copy((from, digest), options.cache, reader, None, file, budget)?;
     }
     let Fetched::Whole(mut version) = fetched else {
         return Err(io::Error::other(
             "the server responded with 304 Not Modified to an unconditional request",
         ));
     };
-    if digest.is_some() || place.is_some() {
+    if digest.is_some() || slot.is_some() {
         version.sum = cache::sum(path, budget)?;
         check(digest, &version.sum)?;
     }
     let can_be_known = digest.is_some() || version.etag.is_some() || version.modified.is_some();
-    if let Some(place) = place.filter(|_| can_be_known)
+    if let Some(slot) = slot.filter(|_| can_be_known)
         && budget.reserve.take(file.stream_position()?).is_ok()
     {
-        place.keep(path, &version);
+        slot.keep(path, &version);
     }
     Ok(())
 }

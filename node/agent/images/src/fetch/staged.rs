@@ -8,9 +8,9 @@ use std::io;
 use serde::{Deserialize, Serialize};
 use shoal_host::cancel::Cancel;
 
-use super::cache::{self, Cache, Place, Version};
+use super::cache::{self, Cache, Slot, Version};
 use super::source::{self, Fetched};
-use super::{Budget, Order, check, digest, shown};
+use super::{Budget, FetchOptions, check, digest, redact};
 
 /// No task runs as this user, so staged files have their own entries in the cache.
 const NO_USER: u32 = u32::MAX;
@@ -22,13 +22,13 @@ struct StagedEntry {
     launches: u32,
 }
 
-fn place<'a>(
+fn slot<'a>(
     cache: &'a Cache,
     version: &str,
     url: &str,
     budget: &mut Budget,
-) -> io::Result<Place<'a>> {
-    cache.place(NO_USER, &format!("{version} {url}"), budget)
+) -> io::Result<Slot<'a>> {
+    cache.slot(NO_USER, &format!("{version} {url}"), budget)
 }
 
 /// Downloads a file for the next `launches` tasks of a `version` of a service. It blocks.
@@ -42,11 +42,11 @@ pub fn stage(cache: &Cache, version: &str, url: &str, launches: u32) -> Result<(
             return Err(io::Error::other("it is not an HTTP URL"));
         }
         let budget = &mut Budget::new(cache.directory()?, None, Cancel::default());
-        let place = place(cache, version, from, budget)?;
-        if place.known::<StagedEntry>().is_some() {
+        let slot = slot(cache, version, from, budget)?;
+        if slot.known::<StagedEntry>().is_some() {
             return Ok(());
         }
-        let partial = place.partial();
+        let partial = slot.partial();
         let fetched = source::copy(
             (from, digest.as_deref()),
             Some(cache),
@@ -61,36 +61,36 @@ pub fn stage(cache: &Cache, version: &str, url: &str, launches: u32) -> Result<(
                 check(digest.as_deref(), &sum)?;
                 budget.reserve.take(fs::metadata(&partial)?.len())?;
                 let file = Version { sum, ..about };
-                place.keep(&partial, &StagedEntry { file, launches });
+                slot.keep(&partial, &StagedEntry { file, launches });
             }
             Ok(())
         });
         kept.and(fs::remove_file(partial))
     };
-    download().map_err(|error| format!("failed to fetch '{}': {error}", shown(url)))
+    download().map_err(|error| format!("failed to fetch '{}': {error}", redact(url)))
 }
 
 /// Copies a staged file, if there is one for this task.
 pub(super) fn take(
     url: &str,
-    order: Order<'_>,
+    options: FetchOptions<'_>,
     file: &mut File,
     budget: &mut Budget,
 ) -> io::Result<Option<Version>> {
-    let Some((cache, version)) = order.cache.zip(order.version) else {
+    let Some((cache, version)) = options.cache.zip(options.version) else {
         return Ok(None);
     };
-    let place = place(cache, version, url, budget)?;
-    let Some(mut about) = place.known::<StagedEntry>() else {
+    let slot = slot(cache, version, url, budget)?;
+    let Some(mut about) = slot.known::<StagedEntry>() else {
         return Ok(None);
     };
-    if !place.copy(&about.file, file, budget)? {
+    if !slot.copy(&about.file, file, budget)? {
         return Ok(None);
     }
     about.launches = about.launches.saturating_sub(1);
     match about.launches {
-        0 => place.forget(),
-        _ => place.describe(&about)?,
+        0 => slot.remove(),
+        _ => slot.describe(&about)?,
     }
     Ok(Some(about.file))
 }

@@ -14,7 +14,7 @@ use zip::write::SimpleFileOptions;
 use super::*;
 
 /// For the agent's own user, and nothing is kept.
-const PLAIN: Order<'_> = Order {
+const PLAIN: FetchOptions<'_> = FetchOptions {
     fallback: None,
     reader: None,
     owner: None,
@@ -215,7 +215,7 @@ fn entries_keep_their_modification_times() {
 
 /// It would be read into memory whole.
 #[test]
-fn no_archive_has_a_name_without_end() {
+fn an_oversized_entry_name_is_rejected() {
     let mut header = Header::new_gnu();
     header.set_entry_type(EntryType::GNULongName);
     header.set_size(1 << 32);
@@ -283,7 +283,7 @@ fn no_archive_leaves_the_sandbox() {
 }
 
 #[test]
-fn what_is_too_much_or_too_late_ends() {
+fn extraction_stops_at_its_limits_and_on_cancellation() {
     let sandbox = tempfile::tempdir().unwrap();
     let tree = Tree::new(sandbox.path(), None);
     let bomb = sandbox.path().join("bomb.gz");
@@ -396,7 +396,7 @@ fn files_are_read_as_the_tasks_user() {
         fetch(
             &[uri(path)],
             sandbox.path(),
-            Order {
+            FetchOptions {
                 owner: Some(&owner),
                 ..PLAIN
             },
@@ -444,7 +444,7 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
             gid: uid,
             groups: Vec::new(),
         });
-        let order = Order {
+        let options = FetchOptions {
             owner: owner.as_ref(),
             reader: None,
             cache: Some(&cache),
@@ -453,7 +453,7 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
             fallback: None,
             kept: &[Arc::clone(&uri.value)],
         };
-        fetch(&[uri], sandbox.path(), order, Cancel::default())?;
+        fetch(&[uri], sandbox.path(), options, Cancel::default())?;
         Ok(fs::read_to_string(sandbox.path().join("f")).unwrap())
     });
     fetched.await.unwrap()
@@ -461,8 +461,8 @@ async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<S
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kept_file_is_used_as_long_as_its_server_has_no_newer_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().join("kept"), 1000));
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().join("kept"), 1000));
     let (to, asked) = versions(vec![
         ("200 OK\r\netag: \"1\"", "one"),
         ("304 Not Modified", ""),
@@ -489,7 +489,10 @@ async fn a_kept_file_is_used_as_long_as_its_server_has_no_newer_one() {
             .find_map(|line| line.strip_prefix("if-none-match: "));
         assert_eq!(sent, condition);
     }
-    for entry in fs::read_dir(folder.path().join("kept")).unwrap().flatten() {
+    for entry in fs::read_dir(directory.path().join("kept"))
+        .unwrap()
+        .flatten()
+    {
         if entry.path().extension().is_none() {
             fs::write(entry.path(), "bad").unwrap();
         }
@@ -506,10 +509,10 @@ async fn a_kept_file_is_used_as_long_as_its_server_has_no_newer_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_digest_is_asked_for_once_and_holds() {
+async fn a_file_with_a_digest_is_verified_and_downloaded_once() {
     const HELLO: &str = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().join("kept"), 1000));
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().join("kept"), 1000));
     let (to, asked) = versions(vec![("200 OK", "other"), ("200 OK", "hello")]);
     let value = format!("http://{to}/f#sha256={HELLO}");
     let why = kept(&cache, value.clone(), None).await.unwrap_err();
@@ -532,8 +535,8 @@ async fn only_the_newest_files_are_kept_and_each_user_has_its_own() {
     if !rustix::process::getuid().is_root() {
         return shoal_testkit::skip("needs root to switch users");
     }
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().join("kept"), 10));
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().join("kept"), 10));
     let answer = ("200 OK\r\netag: \"1\"", "1234");
     let (to, asked) = versions(vec![
         answer,
@@ -553,7 +556,9 @@ async fn only_the_newest_files_are_kept_and_each_user_has_its_own() {
                 .contains("if-none-match")
         );
     }
-    let files = fs::read_dir(folder.path().join("kept")).unwrap().flatten();
+    let files = fs::read_dir(directory.path().join("kept"))
+        .unwrap()
+        .flatten();
     let sizes: Vec<u64> = files
         .filter(|entry| entry.path().extension().is_none())
         .map(|entry| entry.metadata().unwrap().len())
@@ -563,9 +568,9 @@ async fn only_the_newest_files_are_kept_and_each_user_has_its_own() {
 
 /// Mesos' HttpCachedConcurrent.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_tasks_want_at_once_is_fetched_once() {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().join("kept"), 1000));
+async fn concurrent_tasks_download_a_file_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().join("kept"), 1000));
     let same = ("304 Not Modified", "");
     let first = ("200 OK\r\netag: \"1\"", "text");
     let (to, asked) = versions(vec![first, same, same, same, same]);
@@ -586,8 +591,8 @@ async fn what_tasks_want_at_once_is_fetched_once() {
 /// Mesos' LocalCachedExtract and CachedCustomOutputFileWithSubdirectory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kept_archive_is_unpacked_for_each_task() {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().join("kept"), 100_000));
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().join("kept"), 100_000));
     let tar = String::from_utf8(tar_of(&[(EntryType::Regular, "a", "text")])).unwrap();
     let length = tar.len();
     let whole = format!("HTTP/1.1 200 OK\r\netag: \"1\"\r\ncontent-length: {length}\r\n\r\n{tar}");
@@ -598,12 +603,12 @@ async fn a_kept_archive_is_unpacked_for_each_task() {
         uri.file = Arc::from("below/x.tar");
         let fetched = tokio::task::spawn_blocking(move || {
             let sandbox = tempfile::tempdir().unwrap();
-            let order = Order {
+            let options = FetchOptions {
                 cache: Some(&cache),
                 kept: &[Arc::clone(&uri.value)],
                 ..PLAIN
             };
-            let result = fetch(&[uri], sandbox.path(), order, Cancel::default());
+            let result = fetch(&[uri], sandbox.path(), options, Cancel::default());
             (sandbox, result)
         });
         let (sandbox, result) = fetched.await.unwrap();
@@ -613,15 +618,15 @@ async fn a_kept_archive_is_unpacked_for_each_task() {
 }
 
 #[test]
-fn a_login_is_not_repeated() {
-    assert_eq!(shown("http://u:p@w@h:1/a@b"), "http://***@h:1/a@b");
+fn credentials_in_a_url_are_redacted() {
+    assert_eq!(redact("http://u:p@w@h:1/a@b"), "http://***@h:1/a@b");
     for plain in ["http://h/a@b", "/a@b", "http://h?a@b"] {
-        assert_eq!(shown(plain), plain);
+        assert_eq!(redact(plain), plain);
     }
 }
 
 #[test]
-fn folders_on_the_way_to_a_file_count_for_the_quota() {
+fn parent_directories_count_towards_the_quota() {
     let names = ["1", "2", "3"].map(|first| format!("{first}{}", "/a".repeat(40)));
     let entries = names
         .each_ref()
@@ -633,7 +638,7 @@ fn folders_on_the_way_to_a_file_count_for_the_quota() {
     let why = fetch(
         &uris,
         sandbox.path(),
-        Order { quota, ..PLAIN },
+        FetchOptions { quota, ..PLAIN },
         Cancel::default(),
     );
     assert!(why.unwrap_err().contains("exceeds the task's quota"));
@@ -645,12 +650,12 @@ fn start(cache: &Arc<Cache>, value: &str) -> (Cancel, JoinHandle<Result<(), Stri
     let flag = cancel.clone();
     let work = tokio::task::spawn_blocking(move || {
         let (sandbox, kept) = (tempfile::tempdir().unwrap(), [Arc::clone(&uri.value)]);
-        let order = Order {
+        let options = FetchOptions {
             cache: Some(&cache),
             kept: &kept,
             ..PLAIN
         };
-        fetch(&[uri], sandbox.path(), order, flag)
+        fetch(&[uri], sandbox.path(), options, flag)
     });
     (cancel, work)
 }
@@ -659,8 +664,8 @@ fn start(cache: &Arc<Cache>, value: &str) -> (Cancel, JoinHandle<Result<(), Stri
 async fn a_kill_interrupts_a_download_and_another_task_takes_it_over() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().to_owned(), 1024));
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().to_owned(), 1024));
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/file", server.local_addr().unwrap());
     let (kill, killed) = start(&cache, &url);
@@ -679,9 +684,9 @@ async fn a_kill_interrupts_a_download_and_another_task_takes_it_over() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kill_interrupts_a_local_source_that_blocks() {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().to_owned(), 0));
-    let fifo = folder.path().join("fifo");
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().to_owned(), 0));
+    let fifo = directory.path().join("fifo");
     rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, rustix::fs::Mode::RWXU).unwrap();
     let (kill, killed) = start(&cache, fifo.to_str().unwrap());
     // Returns once the fetcher has opened the other end.
@@ -693,8 +698,8 @@ async fn a_kill_interrupts_a_local_source_that_blocks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_staged_file_serves_only_the_launches_of_its_version() {
-    let folder = tempfile::tempdir().unwrap();
-    let cache = Arc::new(Cache::new(folder.path().join("kept"), 1000));
+    let directory = tempfile::tempdir().unwrap();
+    let cache = Arc::new(Cache::new(directory.path().join("kept"), 1000));
     let (to, _asked) = versions(
         ["other", "staged", "later"]
             .map(|body| ("200 OK", body))
@@ -713,7 +718,7 @@ async fn a_staged_file_serves_only_the_launches_of_its_version() {
         );
     }
     assert!(
-        stage(&cache, "1", folder.path().to_str().unwrap(), 1)
+        stage(&cache, "1", directory.path().to_str().unwrap(), 1)
             .unwrap_err()
             .contains("not an HTTP URL")
     );

@@ -75,7 +75,7 @@ pub(super) fn names_host(name: &str, host: &str) -> bool {
 pub fn read(file: &Path) -> Result<Vec<u8>, String> {
     let failed = |why: String| format!("docker_config {}: {why}", file.display());
     match std::fs::metadata(file) {
-        Ok(about) if about.len() > limits::TEXT_BYTES => Err(failed(format!(
+        Ok(metadata) if metadata.len() > limits::TEXT_BYTES => Err(failed(format!(
             "it has more than {} bytes",
             limits::TEXT_BYTES
         ))),

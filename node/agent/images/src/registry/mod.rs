@@ -83,7 +83,7 @@ impl<'a> Registry<'a> {
         }
         self.manifest = Some(crate::digest_of(&first));
         let mut document: Document = parse(&first)?;
-        for _ in 0..limits::LISTS {
+        for _ in 0..limits::INDEX_DEPTH {
             match document.parts()? {
                 Parts::Image(config, layers) => {
                     let config = self.verified("blobs", ANYTHING, &config).await?;

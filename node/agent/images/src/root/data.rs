@@ -36,7 +36,7 @@ const METACOPY: &str = "trusted.overlay.metacopy";
 #[derive(Debug)]
 struct Opened {
     handle: File,
-    about: Metadata,
+    metadata: Metadata,
 }
 
 impl Opened {
@@ -49,7 +49,7 @@ impl Opened {
                 opened => File::from(opened?),
             };
         Ok(Some(Opened {
-            about: handle.metadata()?,
+            metadata: handle.metadata()?,
             handle,
         }))
     }
@@ -65,12 +65,12 @@ impl Opened {
     }
 
     fn copy_metadata(&self, to: &Path) -> io::Result<()> {
-        let about = &self.about;
-        lchown(to, Some(about.uid()), Some(about.gid()))?;
-        if !about.is_symlink() {
-            fs::set_permissions(to, about.permissions())?;
+        let metadata = &self.metadata;
+        lchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+        if !metadata.is_symlink() {
+            fs::set_permissions(to, metadata.permissions())?;
         }
-        if about.is_file() || about.is_dir() {
+        if metadata.is_file() || metadata.is_dir() {
             let all = attributes::read(&self.path())?;
             attributes::apply(File::open(to)?, &all)?;
             for (name, value) in all
@@ -81,8 +81,8 @@ impl Opened {
             }
         }
         let time = Timespec {
-            tv_sec: about.mtime(),
-            tv_nsec: about.mtime_nsec(),
+            tv_sec: metadata.mtime(),
+            tv_nsec: metadata.mtime_nsec(),
         };
         let times = Timestamps {
             last_access: time,
@@ -137,7 +137,7 @@ impl Directory {
         } else {
             &self.lower
         };
-        if own.about.is_dir() {
+        if own.metadata.is_dir() {
             let parent = origin.parent().and_then(|it| base.directory(it));
             let lower = parent.and_then(|it| it.subdirectory(origin.file_name()?.as_bytes()));
             let lower = lower.filter(|_| own.attribute(OPAQUE).is_none());
@@ -146,7 +146,7 @@ impl Directory {
         let data = own
             .attribute(METACOPY)
             .map(|_| base.file(&origin).ok_or(Errno::NOENT));
-        let (data, kind) = (data.transpose()?.map(|it| it.1), own.about.file_type());
+        let (data, kind) = (data.transpose()?.map(|it| it.1), own.metadata.file_type());
         // A character device is a whiteout.
         Ok((kind.is_file() || kind.is_symlink() || kind.is_fifo())
             .then(|| Entry::File(own.into(), data)))
@@ -158,7 +158,7 @@ impl Directory {
 
     fn copy_metadata(&self, to: &Path) -> io::Result<()> {
         let top = Opened::of(self.parts().next().ok_or(Errno::NOENT)?)?;
-        top.filter(|it| it.about.is_dir())
+        top.filter(|it| it.metadata.is_dir())
             .ok_or(Errno::NOTDIR)?
             .copy_metadata(to)
     }
@@ -207,7 +207,7 @@ impl Directory {
         self.walk(|_, entry| {
             sum += match entry {
                 Entry::Directory(_) => limits::RESERVE_FILE_BYTES,
-                Entry::File(it, _) => it.about.blocks() * 512 / it.about.nlink().max(1),
+                Entry::File(it, _) => it.metadata.blocks() * 512 / it.metadata.nlink().max(1),
             };
             Ok(())
         })?;
@@ -233,18 +233,18 @@ impl Directory {
                 Entry::File(file, data) => (file, data),
             };
             fs::create_dir_all(target.parent().unwrap_or(to))?;
-            if let Some(first) = links.get(&file.about.ino()) {
+            if let Some(first) = links.get(&file.metadata.ino()) {
                 return fs::hard_link(first, target);
             }
-            if file.about.nlink() > 1 && links.len() < limits::LINKS {
-                links.insert(file.about.ino(), target.clone());
+            if file.metadata.nlink() > 1 && links.len() < limits::LINKS {
+                links.insert(file.metadata.ino(), target.clone());
             }
-            if file.about.is_symlink() {
+            if file.metadata.is_symlink() {
                 rustix::fs::symlink(
                     rustix::fs::readlinkat(&file.handle, "", Vec::new())?,
                     &target,
                 )?;
-            } else if file.about.is_file() {
+            } else if file.metadata.is_file() {
                 copy_data(
                     &File::open(data.unwrap_or_else(|| file.path()))?,
                     &target,
@@ -357,7 +357,7 @@ impl Images {
 
 /// Creates a directory in the writable layer, with the metadata that it has in the image.
 fn make_copy_up(directory: &Directory, target: &Path) -> io::Result<()> {
-    super::make_folder(target, None)?;
+    super::make_directory(target, None)?;
     directory
         .parts()
         .next()

@@ -20,7 +20,10 @@ use shoal_host::cancel::Cancel;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_keeper::protocol::KEPT_ROOT;
 
-use super::{ABOUT, CHANGES, FILES, Root, WORK, about, hand_on, make_folder, set_aside};
+use super::{
+    CHANGES, FILES, METADATA, Root, WORK, make_directory, read_metadata, set_aside,
+    touch_and_rename,
+};
 use crate::layers::names;
 use crate::{Images, limits, remove_tree};
 
@@ -98,7 +101,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Whether a root has a label. A power cut can tear the first one, before any process has used the root.
 pub fn is_kept(directory: &Path) -> bool {
-    [KEPT_ROOT, ABOUT]
+    [KEPT_ROOT, METADATA]
         .iter()
         .all(|name| match fs::read(directory.join(name)) {
             Ok(text) => serde_json::from_slice::<IgnoredAny>(&text).is_ok(),
@@ -119,7 +122,7 @@ fn first_label(directory: &Path) -> Option<Vec<u8>> {
 
 /// The file goes first, so that a journal commits the directories with it.
 fn sync_new(directory: &Path) -> io::Result<()> {
-    for name in [ABOUT, CHANGES, FILES] {
+    for name in [METADATA, CHANGES, FILES] {
         File::open(directory.join(name))?.sync_all()?;
     }
     sync_upwards(directory, NEW_LEVELS)
@@ -128,7 +131,7 @@ fn sync_new(directory: &Path) -> io::Result<()> {
 fn read(directory: PathBuf) -> Option<KeptRoot> {
     Some(KeptRoot {
         label: serde_json::from_slice(&fs::read(directory.join(KEPT_ROOT)).ok()?).ok()?,
-        root: about(&directory)?,
+        root: read_metadata(&directory)?,
         directory,
     })
 }
@@ -177,7 +180,7 @@ impl KeptRoot {
             fs::symlink_metadata(self.directory.join(name))
                 .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         };
-        let is_torn = fs::read(self.directory.join(ABOUT)).is_ok_and(|text| text != label)
+        let is_torn = fs::read(self.directory.join(METADATA)).is_ok_and(|text| text != label)
             || is_missing(CHANGES)
             || is_missing(FILES)
             || (0..self.root.stacked).any(|layer| is_missing(&layer.to_string()));
@@ -210,7 +213,7 @@ impl KeptRoot {
 impl Images {
     /// Records the containers whose tasks have not ended. No other task gets their roots.
     pub fn set_live(&self, containers: impl Iterator<Item = ContainerId>) {
-        let live = containers.map(|it| self.folder(it)).collect();
+        let live = containers.map(|it| self.root_directory(it)).collect();
         *lock(&self.kept.usage) = Usage {
             live,
             is_awaited: false,
@@ -229,12 +232,12 @@ impl Images {
     /// Waits until no task but `own` uses a root. Returns false after a time limit.
     pub fn await_unused(&self, kept: &KeptRoot, own: ContainerId, cancel: &Cancel) -> bool {
         let deadline = Instant::now() + limits::PREDECESSOR_WAIT;
-        while kept.directory != self.folder(own) && self.is_live(kept) {
+        while kept.directory != self.root_directory(own) && self.is_live(kept) {
             if cancel.is_cancelled() || Instant::now() > deadline {
                 return false;
             }
             lock(&self.kept.usage).is_awaited = true;
-            std::thread::sleep(limits::LOOK);
+            std::thread::sleep(limits::WAIT_POLL);
         }
         true
     }
@@ -248,7 +251,7 @@ impl Images {
 
     /// The root of a container, if it is kept.
     pub fn kept(&self, container: ContainerId) -> Option<KeptRoot> {
-        read(self.folder(container))
+        read(self.root_directory(container))
     }
 
     /// The newest root whose label `is_wanted`. Its idle time starts again.
@@ -267,8 +270,9 @@ impl Images {
     /// # Errors
     /// The disk's.
     pub fn keep_new(&self, container: ContainerId, label: &Label) -> io::Result<()> {
-        let directory = self.folder(container);
-        let Some(root) = about(&directory).filter(|it| it.stacked > 0 && it.is_for(None)) else {
+        let directory = self.root_directory(container);
+        let Some(root) = read_metadata(&directory).filter(|it| it.stacked > 0 && it.is_for(None))
+        else {
             // Copied files and changed owners cannot be verified after a power cut, so they precede the label.
             shoal_durable::sync_tree(&directory)?;
             return write(&directory, label);
@@ -278,10 +282,10 @@ impl Images {
             root: &root,
             health: self.health_of_task(container).ok(),
         };
-        let new = directory.join(ABOUT).with_extension("new");
+        let new = directory.join(METADATA).with_extension("new");
         fs::write(&new, serde_json::to_vec(&first)?)?;
-        fs::rename(new, directory.join(ABOUT))?;
-        fs::hard_link(directory.join(ABOUT), directory.join(KEPT_ROOT))?;
+        fs::rename(new, directory.join(METADATA))?;
+        fs::hard_link(directory.join(METADATA), directory.join(KEPT_ROOT))?;
         sync_new(&directory)
     }
 
@@ -291,14 +295,14 @@ impl Images {
     /// The disk's.
     pub fn keep_running(&self, container: ContainerId, label: &Label) -> io::Result<()> {
         // The container can change its files, so the agent does not walk them.
-        rustix::fs::syncfs(File::open(self.folder(container))?)?;
-        write(&self.folder(container), label)
+        rustix::fs::syncfs(File::open(self.root_directory(container))?)?;
+        write(&self.root_directory(container), label)
     }
 
     /// Keeps the root of an ended container as [`Role::Unclaimed`], if it has data in a `VOLUME` and no label.
     pub fn keep_unclaimed(&self, container: ContainerId, owner: String, instance: u64) {
-        let directory = self.folder(container);
-        let Some(root) = about(&directory).filter(|_| !is_kept(&directory)) else {
+        let directory = self.root_directory(container);
+        let Some(root) = read_metadata(&directory).filter(|_| !is_kept(&directory)) else {
             return;
         };
         let label = Label {
@@ -333,7 +337,7 @@ impl Images {
         first: Option<u32>,
     ) -> io::Result<()> {
         let (own, _pinned) = (
-            self.folder(container),
+            self.root_directory(container),
             self.layers.pin(kept.root.layers.clone()),
         );
         if kept.label.role == Role::Unclaimed {
@@ -342,12 +346,12 @@ impl Images {
         if kept.directory != own {
             remove_tree(&set_aside(&own, &self.layers))?;
             let _renaming = lock(&self.kept.idle);
-            hand_on(&kept.directory, &own)?;
+            touch_and_rename(&kept.directory, &own)?;
         }
         if kept.root.stacked > 0 {
             // The kernel refuses the work directory of a volatile mount.
             remove_tree(&own.join(WORK))?;
-            make_folder(&own.join(WORK), first)?;
+            make_directory(&own.join(WORK), first)?;
         }
         counter(&catalogue::AGENT_WRITABLE_LAYERS, &["reused"]).increment(1);
         write(&own, label)
@@ -379,9 +383,9 @@ impl Images {
                 *count > limits::KEPT_ROOTS_PER_INDEX || idle.len() >= limits::KEPT_ROOTS;
             let limit = match kept.label.role {
                 Role::Source => limits::CARRY_SOURCE_KEPT,
-                Role::None | Role::Copied | Role::Unclaimed if is_surplus => limits::ROOT_YOUNG,
-                Role::Unclaimed => limits::KEPT_ROOT_LEAST,
-                Role::None | Role::Copied => age.max(limits::KEPT_ROOT_LEAST),
+                Role::None | Role::Copied | Role::Unclaimed if is_surplus => limits::ROOT_GRACE,
+                Role::Unclaimed => limits::KEPT_ROOT_GRACE,
+                Role::None | Role::Copied => age.max(limits::KEPT_ROOT_GRACE),
             };
             if now - since < limit {
                 idle.insert(kept.directory, since);

@@ -45,7 +45,7 @@ pub struct Root {
 }
 
 /// The file that has it.
-pub(crate) const ABOUT: &str = "image.json";
+pub(crate) const METADATA: &str = "image.json";
 /// The folder with what a task changed.
 const CHANGES: &str = "changes";
 /// The one that the kernel needs beside it.
@@ -68,22 +68,22 @@ const MOUNT_POINTS: [&str; 8] = [
 const MOUNTED_FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
 /// The folder for the files of a task, of an agent with this folder.
-pub fn folder(home: &Path, container: ContainerId) -> PathBuf {
+pub fn directory(home: &Path, container: ContainerId) -> PathBuf {
     home.join("roots").join(container.to_string())
 }
 
 /// Where the changes are that a task made to its image.
 pub fn changes(home: &Path, container: ContainerId) -> PathBuf {
-    folder(home, container).join(CHANGES)
+    directory(home, container).join(CHANGES)
 }
 
 /// What is known of a task's files; nothing if there are none.
 pub fn known(home: &Path, container: ContainerId) -> Option<Root> {
-    about(&folder(home, container))
+    read_metadata(&directory(home, container))
 }
 
-fn about(own: &Path) -> Option<Root> {
-    serde_json::from_slice(&fs::read(own.join(ABOUT)).ok()?).ok()
+fn read_metadata(own: &Path) -> Option<Root> {
+    serde_json::from_slice(&fs::read(own.join(METADATA)).ok()?).ok()
 }
 
 /// Has the files of a task ready, whose image has these layers; `first` owns what the image's root does. Whether the
@@ -97,23 +97,23 @@ pub fn make(
     store: &Layers,
     mut root: Root,
     first: Option<u32>,
-    (stacks, spare, allowance): (&OnceLock<bool>, &Spare, &Allowance),
+    (has_overlay, spare, allowance): (&OnceLock<bool>, &Spare, &Allowance),
 ) -> io::Result<Root> {
-    let own = folder(home, container);
+    let own = directory(home, container);
     remove_tree(&set_aside(&own, store))?;
     let layers: Vec<PathBuf> = root.layers.iter().map(|name| store.path(name)).collect();
-    let is_stacked = !layers.is_empty() && *stacks.get_or_init(|| can_stack(home));
+    let is_stacked = !layers.is_empty() && *has_overlay.get_or_init(|| supports_overlay(home));
     if is_stacked {
         root.stacked = u32::try_from(layers.len() + 1).expect("an image has few layers");
     }
     let left = spare.take(&root, Instant::now());
-    if left.is_some_and(|left| hand_on(&left, &own).is_ok()) {
+    if left.is_some_and(|left| touch_and_rename(&left, &own).is_ok()) {
         return Ok(root);
     }
     DirBuilder::new().recursive(true).mode(0o700).create(&own)?;
     // Before anything uses them: whoever removes layers reads it.
-    fs::write(own.join(ABOUT), serde_json::to_vec(&root)?)?;
-    let make = |name: &str| make_folder(&own.join(name), first);
+    fs::write(own.join(METADATA), serde_json::to_vec(&root)?)?;
+    let make = |name: &str| make_directory(&own.join(name), first);
     make(FILES)?;
     if is_stacked {
         let lowest = mount_points(home, store, first)?;
@@ -128,7 +128,7 @@ pub fn make(
     Ok(root)
 }
 
-fn make_folder(path: &Path, first: Option<u32>) -> io::Result<()> {
+fn make_directory(path: &Path, first: Option<u32>) -> io::Result<()> {
     DirBuilder::new().mode(0o755).create(path)?;
     first.map_or(Ok(()), |_| chown(path, first, first))
 }
@@ -136,27 +136,28 @@ fn make_folder(path: &Path, first: Option<u32>) -> io::Result<()> {
 /// Makes the folder of an ended task as good as new, and says for which image; nothing if it cannot be. Its task could
 /// reach nothing of it but the two folders that are replaced here, and whatever is left of that task has the old ones.
 pub fn renew(own: &Path) -> Option<Root> {
-    let root = about(own).filter(|root| root.stacked > 0 && !own.join(KEPT_ROOT).exists())?;
+    let root =
+        read_metadata(own).filter(|root| root.stacked > 0 && !own.join(KEPT_ROOT).exists())?;
     // The last that was made of it: one that was never whole has none.
     fs::metadata(own.join(WORK)).ok()?;
     let owner = fs::metadata(own.join(FILES)).ok()?.uid();
     for name in [CHANGES, WORK] {
         let path = own.join(name);
         remove_tree(&path).ok()?;
-        make_folder(&path, Some(owner).filter(|owner| *owner != 0)).ok()?;
+        make_directory(&path, Some(owner).filter(|owner| *owner != 0)).ok()?;
     }
     Some(root)
 }
 
 /// Takes the folder of a task out of the way, so that nobody else removes or renews it meanwhile; says where it is.
 pub fn set_aside(own: &Path, store: &Layers) -> PathBuf {
-    let aside = own.exists().then(|| store.new_path());
-    let aside = aside.filter(|aside| hand_on(own, aside).is_ok());
+    let aside = own.exists().then(|| store.temporary_path());
+    let aside = aside.filter(|aside| touch_and_rename(own, aside).is_ok());
     aside.unwrap_or_else(|| own.to_owned())
 }
 
 /// Gives a folder another name. It is young then, so that nobody who tidies up there takes it.
-fn hand_on(old: &Path, new: &Path) -> io::Result<()> {
+fn touch_and_rename(old: &Path, new: &Path) -> io::Result<()> {
     File::open(old)?.set_modified(SystemTime::now())?;
     fs::rename(old, new)
 }
@@ -168,7 +169,7 @@ fn mount_points(home: &Path, store: &Layers, first: Option<u32>) -> io::Result<P
     if place.is_dir() {
         return Ok(place);
     }
-    let new = store.new_path();
+    let new = store.temporary_path();
     let files = MOUNTED_FILES.iter();
     let files = files.filter(|name| Path::new("/").join(name).exists());
     fs::create_dir(&new)?;
@@ -197,9 +198,9 @@ pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usiz
     let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
     let roots = home.join("roots");
     let is_young = |path: &Path| {
-        let modified = fs::metadata(path).and_then(|about| about.modified());
+        let modified = fs::metadata(path).and_then(|metadata| metadata.modified());
         let age = modified.ok().and_then(|modified| modified.elapsed().ok());
-        age.is_none_or(|age| age < limits::ROOT_YOUNG)
+        age.is_none_or(|age| age < limits::ROOT_GRACE)
     };
     let mut gone = 0;
     for name in crate::layers::names(&roots) {
@@ -221,12 +222,12 @@ pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usiz
 pub fn used(home: &Path) -> BTreeSet<String> {
     let roots = home.join("roots");
     let names = crate::layers::names(&roots).into_iter();
-    let abouts = names.filter_map(|name| about(&roots.join(name)));
-    abouts.flat_map(|root| root.layers).collect()
+    let all = names.filter_map(|name| read_metadata(&roots.join(name)));
+    all.flat_map(|root| root.layers).collect()
 }
 
 /// Whether the kernel stacks folders of this disk, with changes on top. It is tried out, and nothing is mounted.
-fn can_stack(home: &Path) -> bool {
+fn supports_overlay(home: &Path) -> bool {
     let tried = |is_volatile: bool| -> io::Result<()> {
         let trial = home.join("trial");
         remove_tree(&trial)?;
@@ -234,8 +235,8 @@ fn can_stack(home: &Path) -> bool {
             fs::create_dir_all(trial.join(name))?;
         }
         // The kernel takes short paths only.
-        let folder = File::open(&trial)?;
-        let path = |name: &str| format!("/proc/self/fd/{}/{name}", folder.as_raw_fd());
+        let directory = File::open(&trial)?;
+        let path = |name: &str| format!("/proc/self/fd/{}/{name}", directory.as_raw_fd());
         let system = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
         for (option, name) in [
             ("lowerdir", "lower"),
@@ -298,11 +299,11 @@ impl Root {
     fn text(&self, store: &Layers, name: &str) -> String {
         for layer in self.layers.iter().rev() {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let folder = rustix::fs::openat(CWD, store.path(layer), flags, Mode::empty());
-            match folder.map(|folder| look(&folder, name)) {
-                Ok(Seen::Text(text)) => return text,
-                Ok(Seen::Gone) => return String::new(),
-                Ok(Seen::Nothing) | Err(_) => {}
+            let directory = rustix::fs::openat(CWD, store.path(layer), flags, Mode::empty());
+            match directory.map(|directory| look_up(&directory, name)) {
+                Ok(Lookup::Text(text)) => return text,
+                Ok(Lookup::Hidden) => return String::new(),
+                Ok(Lookup::Absent) | Err(_) => {}
             }
         }
         String::new()
@@ -310,14 +311,14 @@ impl Root {
 }
 
 /// What one layer says of a file.
-enum Seen {
+enum Lookup {
     Text(String),
     /// Nothing below counts.
-    Gone,
-    Nothing,
+    Hidden,
+    Absent,
 }
 
-fn look(layer: &OwnedFd, name: &str) -> Seen {
+fn look_up(layer: &OwnedFd, name: &str) -> Lookup {
     let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     let open = |path: &str, flags: OFlags| {
         let flags = flags | OFlags::CLOEXEC;
@@ -334,29 +335,30 @@ fn look(layer: &OwnedFd, name: &str) -> Seen {
             let file = open(&path, OFlags::RDONLY | OFlags::NONBLOCK).map(File::from);
             let read = file.map(|file| file.take(limits::TEXT_BYTES).read_to_end(&mut text));
             match read {
-                Ok(Ok(_)) => Seen::Text(String::from_utf8_lossy(&text).into_owned()),
-                Ok(Err(_)) | Err(_) => Seen::Gone,
+                Ok(Ok(_)) => Lookup::Text(String::from_utf8_lossy(&text).into_owned()),
+                Ok(Err(_)) | Err(_) => Lookup::Hidden,
             }
         }
-        Ok(_) => Seen::Gone,
+        Ok(_) => Lookup::Hidden,
         Err(Errno::NOENT) => {
             let mut value = [0; 1];
-            let folder = open("etc", OFlags::RDONLY | OFlags::DIRECTORY);
-            let opaque = folder.and_then(|etc| rustix::fs::fgetxattr(&etc, OPAQUE, &mut value[..]));
+            let directory = open("etc", OFlags::RDONLY | OFlags::DIRECTORY);
+            let opaque =
+                directory.and_then(|etc| rustix::fs::fgetxattr(&etc, OPAQUE, &mut value[..]));
             match (
                 opaque,
                 rustix::fs::statat(layer, "etc", AtFlags::SYMLINK_NOFOLLOW),
             ) {
-                (Ok(_), _) => Seen::Gone,
+                (Ok(_), _) => Lookup::Hidden,
                 // It is no folder here, so that no layer below shows what it has in one.
                 (Err(_), Ok(etc))
                     if FileType::from_raw_mode(etc.st_mode) != FileType::Directory =>
                 {
-                    Seen::Gone
+                    Lookup::Hidden
                 }
-                (Err(_), _) => Seen::Nothing,
+                (Err(_), _) => Lookup::Absent,
             }
         }
-        Err(_) => Seen::Nothing,
+        Err(_) => Lookup::Absent,
     }
 }

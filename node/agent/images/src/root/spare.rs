@@ -17,7 +17,7 @@ pub struct Spare(Mutex<Vec<Kept>>);
 #[derive(Debug)]
 struct Kept {
     root: Root,
-    folder: PathBuf,
+    directory: PathBuf,
     until: Instant,
 }
 
@@ -27,15 +27,15 @@ impl Spare {
     }
 
     /// Keeps one; gives back the oldest if there are too many then.
-    pub fn keep(&self, root: Root, folder: PathBuf, now: Instant) -> Option<PathBuf> {
-        let until = now + limits::SPARE_ROOT_FOR;
+    pub fn keep(&self, root: Root, directory: PathBuf, now: Instant) -> Option<PathBuf> {
+        let until = now + limits::SPARE_ROOT_TTL;
         let mut all = self.all();
         all.push(Kept {
             root,
-            folder,
+            directory,
             until,
         });
-        (all.len() > limits::SPARE_ROOTS).then(|| all.remove(0).folder)
+        (all.len() > limits::SPARE_ROOTS).then(|| all.remove(0).directory)
     }
 
     /// The newest one for this image, which nobody else gets.
@@ -43,14 +43,14 @@ impl Spare {
         let mut all = self.all();
         let fits = |kept: &Kept| kept.root == *root && now < kept.until;
         let at = all.iter().rposition(fits)?;
-        Some(all.remove(at).folder)
+        Some(all.remove(at).directory)
     }
 
     /// Gives back those that nobody took in time.
     pub fn stale(&self, now: Instant) -> Vec<PathBuf> {
         let mut all = self.all();
         let stale = all.extract_if(.., |kept| kept.until <= now);
-        stale.map(|kept| kept.folder).collect()
+        stale.map(|kept| kept.directory).collect()
     }
 }
 
@@ -69,18 +69,18 @@ mod tests {
     }
 
     #[test]
-    fn each_folder_is_given_out_once_and_only_for_its_image() {
+    fn each_directory_is_given_out_once_and_only_for_its_image() {
         let (spare, now) = (Spare::default(), Instant::now());
-        let folder = |number: usize| PathBuf::from(number.to_string());
+        let directory = |number: usize| PathBuf::from(number.to_string());
         for number in 0..limits::SPARE_ROOTS {
-            assert_eq!(spare.keep(root("a"), folder(number), now), None);
+            assert_eq!(spare.keep(root("a"), directory(number), now), None);
         }
-        assert_eq!(spare.keep(root("b"), "b".into(), now), Some(folder(0)));
+        assert_eq!(spare.keep(root("b"), "b".into(), now), Some(directory(0)));
         assert_eq!(spare.take(&root("c"), now), None);
         assert_eq!(spare.take(&root("b"), now), Some("b".into()));
         assert_eq!(spare.take(&root("b"), now), None);
         assert!(spare.stale(now).is_empty());
-        let later = now + limits::SPARE_ROOT_FOR;
+        let later = now + limits::SPARE_ROOT_TTL;
         assert_eq!(spare.take(&root("a"), later), None);
         assert_eq!(spare.stale(later).len(), limits::SPARE_ROOTS - 1);
         assert_eq!(spare.take(&root("a"), now), None);

@@ -17,7 +17,7 @@ fn kept_roots_are_collected_by_count_and_age_unless_they_are_needed() {
     if !is_root() {
         return;
     }
-    let (agent, _folders) = with_image();
+    let (agent, _directories) = with_image();
     let id = |number: u64| ContainerId(number.into());
     for number in 0..5 {
         agent
@@ -29,7 +29,7 @@ fn kept_roots_are_collected_by_count_and_age_unless_they_are_needed() {
             Role::None
         };
         agent.keep_new(id(number), &label(number, role)).unwrap();
-        assert_eq!(agent.leave(id(number)), None);
+        assert_eq!(agent.release(id(number)), None);
     }
     agent.set_live([id(1)].into_iter());
     let start = Instant::now();
@@ -38,8 +38,8 @@ fn kept_roots_are_collected_by_count_and_age_unless_they_are_needed() {
         Vec::from_iter((0..5).filter(|it| agent.kept(id(*it)).is_some()))
     };
     assert_eq!(left_after(Duration::ZERO), [0, 1, 2, 3, 4]);
-    assert_eq!(left_after(limits::ROOT_YOUNG), [0, 1, 3, 4]);
-    assert_eq!(left_after(limits::KEPT_ROOT_LEAST), [0, 1]);
+    assert_eq!(left_after(limits::ROOT_GRACE), [0, 1, 3, 4]);
+    assert_eq!(left_after(limits::KEPT_ROOT_GRACE), [0, 1]);
     assert_eq!(left_after(limits::CARRY_SOURCE_KEPT), [1]);
 }
 
@@ -48,8 +48,8 @@ fn a_new_root_needs_one_file_and_a_torn_one_is_recognized() {
     if !is_root() {
         return;
     }
-    let (agent, _folders) = with_image();
-    let (image, directory) = (Image::named("a:1"), agent.folder(TASK));
+    let (agent, _directories) = with_image();
+    let (image, directory) = (Image::named("a:1"), agent.root_directory(TASK));
     let root = agent
         .provide(&image, TASK, None, &Cancel::default())
         .unwrap();
@@ -122,8 +122,13 @@ fn a_directory_is_copied_out_and_back_as_the_container_sees_it() {
         let kept = agent.kept(TASK).unwrap();
         let directory = |path| agent.volume_directory(&kept, path).unwrap();
         assert!(directory("/var").is_none() && !directory("/site").unwrap().is_changed());
-        let run =
-            |script: &str| mounted(&agent.folder(TASK), options, &format!("{script}; {LIST}"));
+        let run = |script: &str| {
+            mounted(
+                &agent.root_directory(TASK),
+                options,
+                &format!("{script}; {LIST}"),
+            )
+        };
         let seen = run(CHANGE);
         fs::create_dir(&volume).unwrap();
         directory("/site").unwrap().copy(&volume, &cancel).unwrap();
@@ -149,22 +154,26 @@ fn each_platform_is_pulled_and_cached_by_itself() {
     let (agent, [_home, images]) = with_image();
     let native = shoal_agent::image::Platform::parse("linux").to_string();
     let architecture = native.split('/').nth(1).unwrap();
-    let (folder, variants) = (images.path().join("multi:1"), ["v2", "v3"]);
-    fs::create_dir_all(folder.join("blobs/sha256")).unwrap();
+    let (directory, variants) = (images.path().join("multi:1"), ["v2", "v3"]);
+    fs::create_dir_all(directory.join("blobs/sha256")).unwrap();
     let manifests = variants.map(|variant| {
         let (mut index, blobs) = parts(
             &[layer(&[("a", FILE, variant)])],
             &json!({ "User": variant }),
         );
         for (digest, bytes) in blobs {
-            fs::write(folder.join("blobs").join(digest.replace(':', "/")), bytes).unwrap();
+            fs::write(
+                directory.join("blobs").join(digest.replace(':', "/")),
+                bytes,
+            )
+            .unwrap();
         }
         index["manifests"][0]["platform"] =
             json!({ "os": "linux", "architecture": architecture, "variant": variant });
         index["manifests"][0].take()
     });
     fs::write(
-        folder.join("index.json"),
+        directory.join("index.json"),
         json!({ "manifests": manifests }).to_string(),
     )
     .unwrap();
@@ -176,13 +185,13 @@ fn each_platform_is_pulled_and_cached_by_itself() {
     };
     let users = || variants.map(|it| user(&format!("linux/{architecture}/{it}")).unwrap());
     assert_eq!(users(), variants);
-    fs::remove_dir_all(folder).unwrap();
+    fs::remove_dir_all(directory).unwrap();
     agent
         .prune(Duration::ZERO, &["multi:1".to_owned()].into())
         .unwrap();
     assert_eq!(users(), variants);
     assert!(user("windows/amd64").unwrap_err().contains("no emulator"));
-    agent.leave(TASK);
+    agent.release(TASK);
     agent.prune(Duration::ZERO, &BTreeSet::new()).unwrap();
     assert!(layers::names(&agent.home.join("known")).is_empty());
 }

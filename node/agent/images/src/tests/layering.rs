@@ -87,7 +87,7 @@ fn files_keep_grantable_capabilities_and_user_attributes() {
     );
     append(
         &mut archive,
-        ("etc", FOLDER, ""),
+        ("etc", DIRECTORY, ""),
         (0o755, 0),
         &[(whiteout::OPAQUE, b"y")],
     );
@@ -112,10 +112,10 @@ fn implied_directories_are_those_of_each_image() {
     if !is_root() {
         return;
     }
-    let base = |about| {
+    let base = |metadata| {
         let mut archive = tar::Builder::new(Vec::new());
         for path in ["srv", "srv/data", "gone", "again", "hidden/in"] {
-            append(&mut archive, (path, FOLDER, ""), about, &[]);
+            append(&mut archive, (path, DIRECTORY, ""), metadata, &[]);
         }
         archive.into_inner().unwrap()
     };
@@ -132,13 +132,13 @@ fn implied_directories_are_those_of_each_image() {
     for (name, own) in [("a", (0o1777, 0)), ("b", (0o2750, 70))] {
         let (files, _) =
             flatten(home.path(), name, &[base(own), middle.clone(), top.clone()]).unwrap();
-        let about = |path: &str| {
-            let about = fs::metadata(files.join(path)).unwrap();
-            (about.mode() & 0o7777, u64::from(about.uid()))
+        let metadata = |path: &str| {
+            let metadata = fs::metadata(files.join(path)).unwrap();
+            (metadata.mode() & 0o7777, u64::from(metadata.uid()))
         };
-        assert_eq!(["srv", "srv/data"].map(about), [own; 2]);
+        assert_eq!(["srv", "srv/data"].map(metadata), [own; 2]);
         assert_eq!(
-            ["srv/data/new", "gone", "again", "hidden/in"].map(about),
+            ["srv/data/new", "gone", "again", "hidden/in"].map(metadata),
             [(0o755, 0); 4]
         );
     }
@@ -167,8 +167,8 @@ fn a_hard_link_reaches_into_lower_layers() {
     };
     let (files, _) = linked("a", "./bin/box").unwrap();
     assert_eq!(fs::read_to_string(files.join("ls")).unwrap(), "new");
-    let about = fs::metadata(files.join("usr/bin/box")).unwrap();
-    assert_eq!((about.nlink(), about.uid()), (3, 5));
+    let metadata = fs::metadata(files.join("usr/bin/box")).unwrap();
+    assert_eq!((metadata.nlink(), metadata.uid()), (3, 5));
     assert!(files.join("bin").is_symlink());
     for target in ["gone", "loop/a", "usr"] {
         let why = linked("b", target).unwrap_err();

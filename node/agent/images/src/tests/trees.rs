@@ -7,7 +7,7 @@ use shoal_volumes::archive::{Privileges, import};
 use tar::EntryType::{Char, Directory as Dir, Fifo, Link, Regular as File, Symlink, XHeader};
 
 use super::*;
-use crate::fetch::{Order, fetch};
+use crate::fetch::{FetchOptions, fetch};
 
 /// Stands for a directory beside the tree, which holds the file `file`.
 const OUTSIDE: &str = "/OUTSIDE";
@@ -72,7 +72,7 @@ fn as_fetched(archive: &[u8], root: &Path) -> Result<(), String> {
         gid,
         groups: Vec::new(),
     };
-    let order = Order {
+    let options = FetchOptions {
         owner: Some(&identity(7, 8)),
         reader: Some(&identity(0, 0)),
         cache: None,
@@ -81,7 +81,7 @@ fn as_fetched(archive: &[u8], root: &Path) -> Result<(), String> {
         version: None,
         fallback: None,
     };
-    let fetched = fetch(&[uri], root, order, Cancel::default());
+    let fetched = fetch(&[uri], root, options, Cancel::default());
     fs::remove_file(root.join("a.tar")).unwrap();
     fetched
 }

@@ -125,7 +125,7 @@ impl Launcher {
 
     /// Removes a task's root file system, and prepares a spare sandbox and overlay for the next launch.
     pub fn remove_rootfs(&self, task: TaskKey, container: ContainerId, epoch: Option<KeeperEpoch>) {
-        let Some((folder, layers)) = self.context.images.leave(container) else {
+        let Some((folder, layers)) = self.context.images.release(container) else {
             return;
         };
         self.sandboxes.make_spare();
@@ -230,7 +230,7 @@ impl Launcher {
         self.context.networks.leave(&spawn.task);
         self.context.free(&spawn.task);
         if spawn.assignment.spec.image().is_some() {
-            self.context.images.leave(spawn.container);
+            self.context.images.release(spawn.container);
         }
     }
 
@@ -373,7 +373,7 @@ impl Launcher {
             None => None,
         };
         let fallback = self.fallback_of(&spawn.assignment);
-        let order = fetch::Order {
+        let order = fetch::FetchOptions {
             fallback: fallback.as_deref(),
             owner,
             reader: reader.as_ref(),

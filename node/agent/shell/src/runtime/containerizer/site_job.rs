@@ -18,7 +18,7 @@ impl Launcher {
         let task = &pin.assignment;
         let isolators = self.context.isolation.for_task(&task.spec)?;
         if image::provide(self, pin, &isolators, cancel)?.is_some() {
-            self.context.images.leave(pin.container);
+            self.context.images.release(pin.container);
         }
         if task.spec.uris().is_empty() {
             return Ok(());

@@ -31,7 +31,7 @@ impl Launcher {
         let own = context.isolation.run_as.identity(task);
         let own = own.and_then(|own| image::identity(own, task, context, root.as_ref()));
         if root.is_some() {
-            context.images.leave(spawn.container);
+            context.images.release(spawn.container);
         }
         let owner = isolators.owner(own?)?;
         let secrets = task.spec.secrets().filter(|one| !one.is_pull_config());

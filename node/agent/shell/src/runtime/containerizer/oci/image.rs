@@ -285,7 +285,7 @@ pub fn configure(
         }
     }
     seclusion.root = Some(Root {
-        folder: text(&context.images.folder(spawn.container))?,
+        folder: text(&context.images.root_directory(spawn.container))?,
         layers: root.stacked,
         owner: first,
         parts,
