@@ -1,4 +1,4 @@
-//! How much one image may take, and for how long anybody waits for it.
+//! Enforces the limits on the size, the file count and the duration of one image pull.
 
 use std::cell::Cell;
 use std::io;
@@ -11,7 +11,7 @@ use shoal_host::reserve::Reserve;
 use crate::blocking::block_on;
 use crate::limits::{self, RESERVE_FILE_BYTES};
 
-/// What is left of it. Shared by all that takes part in one pull, on one thread.
+/// The remaining budget of one pull. All steps of the pull share it, on one thread.
 #[derive(Debug)]
 pub struct Allowance {
     bytes: Cell<u64>,
@@ -22,7 +22,7 @@ pub struct Allowance {
 }
 
 impl Allowance {
-    /// A whole one.
+    /// Creates the full budget for a pull into `home`.
     pub fn new(home: &Path, cancel: Cancel) -> Allowance {
         Allowance {
             bytes: Cell::new(limits::IMAGE_BYTES),
@@ -36,7 +36,7 @@ impl Allowance {
     /// Blocks on a network operation until it completes or the pull is cancelled. Its time does not count.
     ///
     /// # Errors
-    /// The cancellation.
+    /// The pull was cancelled.
     pub fn block_on<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         let start = Instant::now();
         let done = block_on(self.cancel.interrupt(work))?;
@@ -49,10 +49,10 @@ impl Allowance {
         self.until.set(Instant::now() + limits::PULL_TIME);
     }
 
-    /// Takes these bytes.
+    /// Deducts `bytes` from the budget.
     ///
     /// # Errors
-    /// For people: why it must not.
+    /// The pull was cancelled or timed out, the image is too large, or the disk is too full.
     pub fn take(&self, bytes: u64) -> io::Result<()> {
         let refused = |why: String| Err(io::Error::other(why));
         if self.cancel.is_cancelled() {
@@ -71,19 +71,19 @@ impl Allowance {
         self.reserve.take(bytes)
     }
 
-    /// Takes room for the folders on the way to a file, of which none may be there.
+    /// Reserves disk space for the parent directories of `path`, assuming that none exists yet.
     ///
     /// # Errors
-    /// For people: the disk is too full.
+    /// The disk is too full.
     pub fn take_parents(&self, path: &[u8]) -> io::Result<()> {
         let directories = path.split(|byte| *byte == b'/').count() as u64;
         self.reserve.take(directories * RESERVE_FILE_BYTES)
     }
 
-    /// Takes a file.
+    /// Deducts one file from the budget.
     ///
     /// # Errors
-    /// For people: there are too many.
+    /// The image has too many files, or [`Allowance::take`] fails.
     pub fn take_file(&self) -> io::Result<()> {
         let left = self.files.get().checked_sub(1).ok_or_else(|| {
             io::Error::other(format!("it has more than {} files", limits::IMAGE_FILES))

@@ -44,7 +44,7 @@ const KERNEL_BYTES: usize = 64 * 1024;
 /// capabilities.
 ///
 /// # Errors
-/// The disk's. An attribute that the file system does not accept is skipped.
+/// An IO error. An attribute that the file system does not accept is skipped.
 pub fn apply(file: impl AsFd, attributes: &[Attribute]) -> io::Result<CapabilitySet> {
     let set = |name: &[u8], value: &[u8]| match fsetxattr(&file, name, value, XattrFlags::empty()) {
         // ext4 reports a value that is larger than a block with ENOSPC.
@@ -94,7 +94,7 @@ fn restrict(value: &[u8]) -> Option<(Vec<u8>, CapabilitySet)> {
 /// Copies the attributes of an unpacked file or directory.
 ///
 /// # Errors
-/// The disk's.
+/// An IO error.
 pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let attributes = read(from)?;
     if !attributes.is_empty() {
@@ -106,7 +106,7 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// The attributes of an unpacked file or directory.
 ///
 /// # Errors
-/// The disk's.
+/// An IO error.
 pub fn read(path: &Path) -> io::Result<Vec<Attribute>> {
     let file = File::open(path)?;
     let mut names = match flistxattr_query(&file) {
@@ -126,7 +126,7 @@ pub fn read(path: &Path) -> io::Result<Vec<Attribute>> {
 /// Records the union of a layer's file capabilities, so that a launch need not scan the layer.
 ///
 /// # Errors
-/// The disk's.
+/// An IO error.
 pub fn write_summary(layer: impl AsFd, all: CapabilitySet) -> io::Result<()> {
     if all.0 == 0 {
         return Ok(());

@@ -43,7 +43,7 @@ impl Images {
     /// Stores the output of [`shoal_transfer::bundle::pack`], and returns the bundle's id and size.
     ///
     /// # Errors
-    /// It is too large, or the disk's.
+    /// The archive is too large, or an IO error.
     pub fn load_bundle(&self, name: &str, layer: impl Read) -> io::Result<(Digest, u64)> {
         let (layer, size) = self.put_blob(layer.take(BUNDLE_ARCHIVE_BYTES + 1), None)?;
         if size > BUNDLE_ARCHIVE_BYTES {
@@ -58,7 +58,7 @@ impl Images {
     /// [`Images::provide`].
     ///
     /// # Errors
-    /// It was not delivered, has another name, or the disk's.
+    /// The bundle was not delivered or has another name, or an IO error.
     pub fn provide_bundle(
         &self,
         mount: &BundleMount,

@@ -1,6 +1,6 @@
-//! Layers put together by copying them, where the kernel has no overlayfs for that, or not on this disk.
+//! Merges layers by copying them, if overlayfs is unavailable in the kernel or on this disk.
 //!
-//! Nobody else writes to any of these folders, and no link is followed.
+//! No other process writes to these directories, and symbolic links are never followed.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -20,10 +20,10 @@ use crate::limits;
 use crate::remove::remove_tree;
 use crate::whiteout::OPAQUE;
 
-/// Copies layers over each other, the lowest first, into an empty folder.
+/// Copies layers over each other, the lowest first, into an empty directory.
 ///
 /// # Errors
-/// The disk's, or it is too much.
+/// An IO error, or the allowance is used up.
 pub fn copy(layers: &[PathBuf], to: &Path, allowance: &Allowance) -> io::Result<()> {
     for layer in layers {
         copy_layer(layer, to, allowance)?;
@@ -32,7 +32,7 @@ pub fn copy(layers: &[PathBuf], to: &Path, allowance: &Allowance) -> io::Result<
 }
 
 fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> {
-    // Files with several names, by the first of them.
+    // The first copy of each hard-linked file, by the inode of its source.
     let mut links: BTreeMap<u64, PathBuf> = BTreeMap::new();
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
@@ -53,7 +53,7 @@ fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> 
             }
             clear(&target)?;
             if metadata.file_type().is_char_device() {
-                // It says that what was there is gone.
+                // A character device is a whiteout: it only deletes the lower entry.
                 continue;
             }
             if metadata.nlink() > 1 {
@@ -74,7 +74,7 @@ fn copy_layer(layer: &Path, to: &Path, allowance: &Allowance) -> io::Result<()> 
 /// Copies a regular file, a symbolic link or a FIFO with its metadata. `target` must not exist.
 ///
 /// # Errors
-/// The disk's, or the allowance is used up.
+/// An IO error, or the allowance is used up.
 pub fn copy_file(
     from: &Path,
     target: &Path,
@@ -97,7 +97,8 @@ pub fn copy_file(
     Ok(())
 }
 
-/// Takes away what a layer says is gone, where the disk took none of the kernel's own words for that.
+/// Applies the `.wh.*` marker files of a directory. A layer has them if its file system rejected
+/// overlayfs' own whiteouts.
 fn hide(from: &Path, target: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         match mark(entry?.file_name().as_bytes()) {
@@ -113,7 +114,8 @@ fn hide(from: &Path, target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a folder, or takes that of a lower layer, unless this one shows nothing of it.
+/// Creates a directory, or merges it with that of a lower layer. An opaque directory replaces the
+/// lower one.
 fn merge_directory(from: &Path, target: &Path, metadata: &Metadata) -> io::Result<()> {
     let mut value = [0; 1];
     let is_opaque = match rustix::fs::lgetxattr(from, OPAQUE, &mut value[..]) {

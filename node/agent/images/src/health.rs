@@ -47,7 +47,7 @@ impl Images {
             .ok_or("the image was removed during the launch")?;
         let text = serde_json::to_vec(&health).expect("a check is plain data");
         let file = self.root_directory(container).join(FILE);
-        // In a reused directory, a power cut must not bring back the previous task's check.
+        // In a reused directory, a power cut must not restore the previous task's check.
         let _usually_absent = fs::remove_file(&file);
         fs::write(file, text)
             .map_err(|error| format!("cannot store the image's HEALTHCHECK: {error}"))

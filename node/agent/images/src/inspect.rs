@@ -17,7 +17,7 @@ use crate::{Images, digest_of, failed};
 pub struct Description {
     /// The digest of its configuration.
     pub digest: Option<Digest>,
-    /// What it runs.
+    /// The command, environment and user of its process.
     pub process: Process,
     /// Its `HEALTHCHECK`.
     pub health: Option<ImageHealth>,

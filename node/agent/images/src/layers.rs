@@ -1,4 +1,5 @@
-//! Layers on the agent's disk: each unpacked once, in a folder that is there only if all of it is right.
+//! Stores unpacked layers on the agent's disk. Each is unpacked once, and its directory appears
+//! only when it is complete and verified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -16,12 +17,12 @@ use crate::limits;
 use crate::remove::remove_tree;
 use crate::sum::digest_of;
 
-/// All of them.
+/// The layer store of an agent.
 #[derive(Debug)]
 pub struct Layers {
-    /// They are here, by name.
+    /// Holds the complete layers, by name.
     directory: PathBuf,
-    /// What is being made, and removed.
+    /// Holds the directories that are being created or removed.
     new: PathBuf,
     state: Mutex<State>,
     freed: Condvar,
@@ -30,15 +31,15 @@ pub struct Layers {
 
 #[derive(Debug, Default)]
 struct State {
-    /// How many tasks that are being prepared need each.
+    /// For each layer, the number of launches in preparation that need it.
     pins: BTreeMap<String, usize>,
-    /// Those that somebody looks for, or unpacks, each with where it comes from.
+    /// The layers that are being looked up or unpacked, as (name, source).
     busy: BTreeSet<(String, String)>,
-    /// What an earlier life of the agent had begun, by its names in `new`.
+    /// The names in `new` that a previous agent process left behind.
     leftovers: BTreeSet<String>,
 }
 
-/// Layers that stay as long as this does.
+/// Protects layers from removal until it is dropped.
 #[derive(Debug)]
 pub struct Pinned<'a> {
     store: &'a Layers,
@@ -57,7 +58,7 @@ impl Drop for Pinned<'_> {
     }
 }
 
-/// Whoever has it looks for a layer at one place, and nobody else does.
+/// The exclusive right to unpack one layer from one source.
 struct UnpackLock<'a> {
     store: &'a Layers,
     key: (String, String),
@@ -80,7 +81,7 @@ pub fn chain_id(parent: Option<&Digest>, layer: &Digest) -> Digest {
     digest_of(format!("{parent} {layer}").as_bytes())
 }
 
-/// The name of a layer whose first user is that one of the machine.
+/// The directory name of a layer. `first` is the host uid that root in the container maps to.
 pub fn name_of(layer: &Digest, first: Option<u32>) -> String {
     match first {
         Some(first) => format!("{}.{first}", layer.hexadecimal()),
@@ -88,8 +89,10 @@ pub fn name_of(layer: &Digest, first: Option<u32>) -> String {
     }
 }
 
-/// The names of an image's layers, the lowest first. One that comes again counts on top alone: all that it has below is
-/// there again, and overlayfs takes no folder twice. Many images have some that are empty, and so alike.
+/// The names of an image's layers, the lowest first.
+///
+/// Overlayfs rejects duplicate directories, so only the topmost occurrence of a layer is kept; it
+/// has all the content of the lower ones. Many images repeat the empty layer.
 pub fn names_of(layers: &[Digest], first: Option<u32>) -> Vec<String> {
     let mut names: Vec<String> = Vec::new();
     for layer in layers.iter().rev() {
@@ -102,17 +105,17 @@ pub fn names_of(layers: &[Digest], first: Option<u32>) -> Vec<String> {
     names
 }
 
-/// The digest in such a name.
+/// The digest in a name from [`name_of`].
 pub fn digest_in(name: &str) -> &str {
     name.split('.').next().unwrap_or_default()
 }
 
 impl Layers {
-    /// Those below this folder.
+    /// Opens the store in `home`.
     pub fn new(home: &Path) -> Layers {
         let new = home.join("new");
         let leftovers = names(&new);
-        // No name of theirs is given again: they are removed by it.
+        // Never reuse the name of a leftover, because `tidy` removes leftovers by name.
         let last = leftovers
             .iter()
             .filter_map(|name| name.parse::<u32>().ok())
@@ -134,10 +137,10 @@ impl Layers {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes the folders that this takes.
+    /// Creates the store's directories.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn make(&self) -> io::Result<()> {
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700);
@@ -145,7 +148,7 @@ impl Layers {
         builder.create(&self.new)
     }
 
-    /// Where a layer is, if it is there.
+    /// The path of a layer, which may not exist.
     pub fn path(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
@@ -160,11 +163,13 @@ impl Layers {
         Pinned { store: self, names }
     }
 
-    /// Has a layer there: `unpack` fills an empty folder if it is missing. Of those that have it from one place, one
-    /// at a time does that: a registry that trickles must not hold up who has the same layer from another.
+    /// Ensures that a layer exists. If it is missing, `unpack` fills an empty directory.
+    ///
+    /// Calls with the same layer and `source` run one at a time. Other sources do not wait, so a
+    /// slow registry cannot block them.
     ///
     /// # Errors
-    /// For people: what `unpack` says, or the disk.
+    /// The error of `unpack`, or an IO error.
     pub fn ensure(
         &self,
         name: &str,
@@ -182,13 +187,13 @@ impl Layers {
         DirBuilder::new().mode(0o755).create(&new).map_err(failed)?;
         let made = unpack(&new).and_then(|()| self.put(&new, &place).map_err(failed));
         if new.exists() {
-            // Else it is looked at again when old images are.
+            // After a failure, `tidy` retries the removal.
             let _left = remove_tree(&new);
         }
         made
     }
 
-    /// Puts a layer in its place, unless somebody else has.
+    /// Moves a layer to its final path, unless another pull was first.
     fn put(&self, new: &Path, place: &Path) -> io::Result<()> {
         let alone = self.state();
         if !place.is_dir() {
@@ -198,7 +203,7 @@ impl Layers {
         shoal_durable::sync_folder(&self.directory)
     }
 
-    /// Waits until nobody else has this layer of this place in hand.
+    /// Waits for the lock on this layer and source.
     fn lock_layer(
         &self,
         name: &str,
@@ -216,22 +221,22 @@ impl Layers {
         Ok(UnpackLock { store: self, key })
     }
 
-    /// A name for something that is being made, on the same disk.
+    /// An unused path for a temporary file or directory, on the same file system as the layers.
     pub fn temporary_path(&self) -> PathBuf {
         loop {
             let number = self.number.fetch_add(1, Ordering::Relaxed);
             let path = self.new.join(number.to_string());
-            // An earlier life of the agent may have left something.
+            // A previous agent process may have left this path behind.
             if fs::symlink_metadata(&path).is_err() {
                 return path;
             }
         }
     }
 
-    /// A file without a name, for what is read once.
+    /// Creates an unlinked temporary file.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn scratch(&self) -> io::Result<File> {
         let path = self.temporary_path();
         let mut options = OpenOptions::new();
@@ -241,11 +246,11 @@ impl Layers {
         Ok(file)
     }
 
-    /// Removes what `choose` gives back of the names of all layers, being told, too, which of them are being used; says
-    /// how many are gone.
+    /// Removes the layers that `choose` returns, and returns their number. `choose` receives the
+    /// names of all layers, and of those in use.
     ///
     /// # Errors
-    /// The disk's: some may be left.
+    /// An IO error. Some layers may remain.
     pub fn remove(
         &self,
         choose: impl FnOnce(BTreeSet<String>, &BTreeSet<String>) -> BTreeSet<String>,
@@ -259,7 +264,7 @@ impl Layers {
             fs::rename(self.path(&name), &place)?;
             gone.push(place);
         }
-        // From here on nobody finds them.
+        // The layers are renamed, so pulls cannot find them.
         drop(state);
         if !gone.is_empty() {
             // A partly deleted layer must not return after a power cut.
@@ -269,7 +274,7 @@ impl Layers {
         Ok(gone.len())
     }
 
-    /// Removes what was begun and never ended: long ago, or by an earlier life of the agent.
+    /// Removes abandoned temporary files: old ones, and those of a previous agent process.
     pub fn tidy(&self) {
         let leftovers = std::mem::take(&mut self.state().leftovers);
         for name in names(&self.new) {
@@ -287,12 +292,12 @@ impl Layers {
     }
 }
 
-/// Removes a folder or a file.
+/// Removes a directory tree or a file.
 fn remove(path: &Path) -> io::Result<()> {
     remove_tree(path).or_else(|_| fs::remove_file(path))
 }
 
-/// What is in a folder; nothing if there is none.
+/// The names in a directory. Empty if it cannot be read.
 pub fn names(directory: &Path) -> BTreeSet<String> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());

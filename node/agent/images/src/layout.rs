@@ -1,4 +1,5 @@
-//! Images on the agent's own disk: folders and archives in the layout of OCI, and what `docker save` writes.
+//! Reads images from the agent's disk: directories and archives in the OCI layout, and the output
+//! of `docker save`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -22,36 +23,36 @@ use crate::limits;
 use crate::platform;
 use crate::sum::digest_of;
 
-/// Something with parts by name.
+/// A directory or an archive that contains images.
 #[derive(Debug)]
 pub enum Layout {
-    /// A folder.
+    /// An open directory.
     Directory(OwnedFd),
-    /// An archive: where each part begins in it, and how long it is.
+    /// An archive, with the offset and the length of each member.
     Archive(File, BTreeMap<String, (u64, u64)>),
 }
 
-/// What an image is made of, as far as that is known before its layers are read.
+/// The metadata of an image, before its layers are read.
 #[derive(Debug)]
 pub struct Draft<Layer> {
-    /// Its configuration, as it is.
+    /// The raw bytes of its configuration.
     pub config: Vec<u8>,
-    /// The lowest first.
+    /// Its layers, the lowest first.
     pub layers: Vec<Layer>,
-    /// Those of its index, or of a loaded image. Empty if they are unknown.
+    /// The architectures of its index, or of a loaded image. Empty if they are unknown.
     pub architectures: Vec<String>,
 }
 
-/// A layer in a folder or an archive.
+/// A layer in a directory or an archive.
 #[derive(Debug)]
 pub struct Part {
-    /// Its name there.
+    /// Its path in the layout.
     pub name: String,
-    /// Its digest and length, where that is told.
+    /// Its digest and length, if the manifest has them.
     pub known: Option<(Digest, u64)>,
 }
 
-/// One image of an archive of Docker's. Source: `docker save`, `manifest.json`.
+/// One image in a Docker archive. Source: `docker save`, `manifest.json`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Saved {
@@ -61,7 +62,8 @@ struct Saved {
     layers: Vec<String>,
 }
 
-/// Where in a folder an image of this name may be. Source: Mesos, `--docker_registry`, for the first.
+/// The paths in `directory` that may hold the image `name`. Source: Mesos, `--docker_registry`, for
+/// the first.
 pub fn places(directory: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
     let both = |stem: &str, naming| {
         [format!("{stem}.tar"), stem.to_owned()].map(|file| (directory.join(file), naming))
@@ -80,7 +82,7 @@ pub fn places(directory: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
         places.extend(both(&name.repository, Naming::Nothing));
     }
     places.push((directory.to_owned(), Naming::Nothing));
-    // A digest does not tell under which tag its image is kept.
+    // A digest does not identify the tag under which its image is stored.
     if let Version::Digest(_) = name.version {
         let tagged = spellings
             .iter()
@@ -90,7 +92,7 @@ pub fn places(directory: &Path, name: &ImageName) -> Vec<(PathBuf, Naming)> {
     places
 }
 
-/// The folders and archives of this name with any tag.
+/// The directories and archives with this name and any tag.
 fn tagged(untagged: &Path) -> Vec<PathBuf> {
     let name = untagged.file_name().and_then(|name| name.to_str());
     let (Some(directory), Some(name)) = (untagged.parent(), name) else {
@@ -108,10 +110,10 @@ fn tagged(untagged: &Path) -> Vec<PathBuf> {
 }
 
 impl Layout {
-    /// Opens a folder or an archive; nothing if there is none.
+    /// Opens a directory or an archive. `None` if the path holds no layout.
     ///
     /// # Errors
-    /// For people: it cannot be read.
+    /// It cannot be read.
     pub fn open(path: &Path) -> io::Result<Option<Layout>> {
         let metadata = match fs::metadata(path) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
@@ -121,7 +123,7 @@ impl Layout {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let directory = rustix::fs::openat(CWD, path, flags, Mode::empty())?;
             let layout = Layout::Directory(directory);
-            // Any other folder has images in it, perhaps, and is none.
+            // A directory without an index may contain layouts, but is not one itself.
             let is_one = layout.part("index.json")?.is_some();
             return Ok(is_one.then_some(layout));
         }
@@ -130,10 +132,10 @@ impl Layout {
         Ok(Some(Layout::Archive(file, parts)))
     }
 
-    /// A part, from its beginning to its end; nothing if there is none.
+    /// Opens a member for reading. `None` if it does not exist.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn part(&self, name: &str) -> io::Result<Option<Take<File>>> {
         match self {
             Layout::Directory(directory) => {
@@ -148,7 +150,7 @@ impl Layout {
                 let Some((offset, length)) = parts.get(name) else {
                     return Ok(None);
                 };
-                // One at a time is read, as copies of a descriptor share their place.
+                // Cloned descriptors share their offset, so only one member can be read at a time.
                 let mut file = file.try_clone()?;
                 file.seek(SeekFrom::Start(*offset))?;
                 Ok(Some(file.take(*length)))
@@ -156,10 +158,10 @@ impl Layout {
         }
     }
 
-    /// What the image of this name is made of; nothing if there is none.
+    /// Reads the metadata of the image `name`. `None` if the layout lacks it.
     ///
     /// # Errors
-    /// For people: it cannot be read, or not be had.
+    /// The layout is unreadable or invalid, or the image lacks the platform.
     pub fn draft(&self, name: &ImageName, naming: Naming) -> Result<Option<Draft<Part>>, String> {
         let index = self.document::<Document>("index.json")?;
         let has_index = index.is_some();
@@ -315,18 +317,18 @@ fn read(part: Take<File>) -> Result<Vec<u8>, String> {
     }
 }
 
-/// Reads a document of an image.
+/// Parses a JSON document of an image.
 ///
 /// # Errors
-/// For people.
+/// The document is malformed.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     serde_json::from_slice(bytes).map_err(|error| format!("cannot parse a metadata file: {error}"))
 }
 
-/// Looks whether something is what it should be.
+/// Verifies `bytes` against a digest.
 ///
 /// # Errors
-/// For people: it is not.
+/// The digest does not match.
 pub fn check(bytes: &[u8], wanted: &Digest) -> Result<(), String> {
     match digest_of(bytes) {
         came if came == *wanted => Ok(()),
@@ -334,7 +336,8 @@ pub fn check(bytes: &[u8], wanted: &Digest) -> Result<(), String> {
     }
 }
 
-/// Where the files of an archive begin, and how long they are. Some of Docker's link layers to others that are alike.
+/// The offset and the length of each file in an archive. Links are resolved, because some Docker
+/// archives link identical layers.
 pub fn index(file: &File) -> io::Result<BTreeMap<String, (u64, u64)>> {
     let packed =
         || io::Error::other("it is not a tar archive; decompress it first if it is compressed");
@@ -367,7 +370,7 @@ pub fn index(file: &File) -> io::Result<BTreeMap<String, (u64, u64)>> {
         }
     }
     for (path, target) in links {
-        // `../ID/layer.tar`, from a folder beside that.
+        // The target is `../ID/layer.tar`, in a sibling directory.
         let target = target.trim_start_matches("../");
         if let Some(place) = parts.get(target).copied() {
             parts.insert(path, place);

@@ -1,19 +1,19 @@
-//! Container images: where they come from, where they are kept, and the files that a task has of one.
+//! Pulls and caches container images, and creates the root file systems of tasks.
 //!
 //! ```text
 //! images/claims/…     one empty file for each bundle that a container mounts
 //! images/downloads/…  partial downloads, and complete ones for the site
-//! images/known/…      what is known of an image, by the digest of its name
-//! images/layers/…     layers, by chain id, each unpacked once; nobody writes to them
+//! images/known/…      the record of each image, by the digest of its name
+//! images/layers/…     read-only layers, by chain id, each unpacked once
 //! images/loaded/…     the blobs of the images from `shoal image load`
-//! images/new/…        what is being unpacked, or removed; folders that tasks left, for the next ones
-//! images/roots/…      one directory for each task: its layers, and what it changed; with `kept.json` it outlives the task
+//! images/new/…        directories that are being unpacked or removed, and roots kept for reuse
+//! images/roots/…      the layers and changes of each task; with `kept.json` they outlive it
 //! images/mounts/…     mount points for the tasks of all images
 //! ```
 //!
-//! What lives here does the reading and writing. What an image's documents mean, and which images go, is decided in
-//! `shoal_agent::image`; the mounts are made by the keeper, in the task's own namespace. Whoever made an image, and
-//! whoever has it, is not trusted with anything but what its task may do.
+//! This crate does the IO. `shoal_agent::image` interprets image documents and selects the images
+//! to prune. The keeper mounts the root in the task's own namespace. Neither an image's author nor
+//! its registry is trusted with more than the task's own privileges.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -88,13 +88,13 @@ pub struct Images {
     sources: Sources,
     layers: Layers,
     downloads: Arc<Downloads>,
-    /// Whether the kernel stacks layers on this disk; not known before a task needs it.
+    /// Whether overlayfs works on this disk. It is probed when the first task needs it.
     has_overlay: OnceLock<bool>,
     spare: Spare,
     kept: root::kept::Kept,
 }
 
-/// What is known of an image.
+/// The stored record of a cached image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     name: String,
@@ -120,18 +120,18 @@ struct RecordWithPort<'a> {
     lowest_port: Option<u16>,
 }
 
-/// Where they are in an agent's folder.
+/// The directory for images in an agent's data directory.
 fn home_in(data: &Path) -> PathBuf {
     data.join("images")
 }
 
-/// Where the changes are that a task of an agent made to its image, if it has one.
+/// The path of a container's writable layer. It exists only if the container has an image.
 pub fn changes(data: &Path, container: ContainerId) -> PathBuf {
     root::changes(&home_in(data), container)
 }
 
 impl Images {
-    /// Those of an agent with this folder.
+    /// Opens the image store in the agent's data directory.
     pub fn new(data: &Path, sources: Sources) -> Images {
         let home = home_in(data);
         Images {
@@ -150,20 +150,20 @@ impl Images {
         &self.downloads
     }
 
-    /// The folder with a task's files.
+    /// The directory that holds a container's root file system.
     pub fn root_directory(&self, container: ContainerId) -> PathBuf {
         root::directory(&self.home, container)
     }
 
-    /// What a task has of its image; nothing if it has none.
+    /// The metadata of a container's root file system. `None` if it has no image.
     pub fn root(&self, container: ContainerId) -> Option<Root> {
         root::known(&self.home, container)
     }
 
-    /// Who a task is by its image, in the image's numbers; nobody in particular if that is root.
+    /// The user that the image runs as, with the image's ids. `None` for root.
     ///
     /// # Errors
-    /// For people: the image has no such user.
+    /// The image has no such user.
     pub fn owner(&self, root: &Root) -> Result<Option<Owner>, String> {
         root.owner(&self.layers)
     }
@@ -185,7 +185,7 @@ impl Images {
     /// image has no such directory.
     ///
     /// # Errors
-    /// The disk's, or the task was killed.
+    /// An IO error, or the task was killed.
     pub fn copy_directory(
         &self,
         root: &Root,
@@ -211,11 +211,12 @@ impl Images {
         CapabilitySet(layers.fold(0, |all, layer| all | attributes::summary(&layer).0))
     }
 
-    /// Has the files of a task ready, and pulls its image if that is not here. `first` is the machine's user that is
-    /// root there; the machine's own without it. Blocks; must be called on a thread of the runtime that may.
+    /// Prepares a container's root file system, and pulls its image if it is not cached. `first` is
+    /// the host uid that root in the container maps to; with `None` it is the host's root. Call it
+    /// on a blocking thread of the runtime.
     ///
     /// # Errors
-    /// For people: why it cannot be had, and what to do.
+    /// The message has the cause and, if possible, a remedy.
     pub fn provide(
         &self,
         wanted: &Image,
@@ -238,10 +239,10 @@ impl Images {
             .map_err(|error| failed(wanted, &error.to_string()))
     }
 
-    /// Pulls an image if it is not here, without a task. It blocks like [`Images::provide`].
+    /// Pulls an image if it is not cached, without a task. It blocks like [`Images::provide`].
     ///
     /// # Errors
-    /// Why it cannot be pulled.
+    /// The image cannot be pulled.
     pub fn fetch(&self, wanted: &Image, first: Option<u32>, cancel: &Cancel) -> Result<(), String> {
         let allowance = Allowance::new(&self.home, cancel.clone());
         self.find_or_pull(wanted, first, &allowance).map(drop)
@@ -318,15 +319,15 @@ impl Images {
         shoal_durable::sync_folder(&directory)
     }
 
-    /// Takes note that a task wants it.
+    /// Updates the time of an image's last use.
     fn touch(&self, name: &ImageName) {
         let file = File::options().append(true).open(self.record_path(name));
-        // Only the order in which images go depends on it.
+        // A failure affects only the order in which images are pruned.
         let _older = file.and_then(|file| file.set_modified(SystemTime::now()));
     }
 
-    /// Removes the files of an ended task, unless they have a [`Label`]. If its emptied directory is reused, says where,
-    /// and how many layers are stacked in it.
+    /// Removes the root file system of a stopped task, unless it has a [`Label`]. If its emptied
+    /// directory is kept for reuse, returns that path and its number of stacked layers.
     pub fn release(&self, container: ContainerId) -> Option<(PathBuf, u32)> {
         if let Some(kept) = self.kept(container) {
             if kept.label.role == Role::Source
@@ -336,7 +337,7 @@ impl Images {
             }
             return None;
         }
-        // Out of the way first: it may be started again before all of them are gone.
+        // Rename it first, because the task may restart before the removal is complete.
         let own = self.root_directory(container);
         let aside = root::set_aside(&own, &self.layers);
         let renewed = (aside != own).then(|| root::renew(&aside));
@@ -356,7 +357,7 @@ impl Images {
     /// Removes the files of tasks that are not `known`.
     pub fn sweep(&self, known: &BTreeSet<ContainerId>) {
         for directory in self.spare.stale(Instant::now()) {
-            // Then it goes as all that was begun and never ended.
+            // After a failure, `Layers::tidy` removes it as an abandoned directory.
             let _later = remove_tree(&directory);
         }
         self.sweep_claims(known);
@@ -366,10 +367,11 @@ impl Images {
         }
     }
 
-    /// Removes images that no task wanted for so long, `kept` ones apart, with the layers that nobody else needs.
+    /// Removes the images that were unused for `age`, except those in `kept`, and the layers that
+    /// are then unused.
     ///
     /// # Errors
-    /// The disk's: some may be left.
+    /// An IO error. Some layers may remain.
     pub fn prune(&self, age: Duration, kept: &BTreeSet<String>) -> io::Result<()> {
         self.layers.tidy();
         let records = self.home.join("known");
@@ -409,7 +411,7 @@ fn failed(wanted: &Image, why: &str) -> String {
     format!("cannot pull image '{}': {why}", wanted.name)
 }
 
-/// An image by its record, with those of all layers that are its own, whoever is root there.
+/// Reads an image's record, and finds its layers in `all`, under any uid mapping.
 fn known(record: &Path, all: &BTreeSet<String>) -> Option<Known> {
     let modified = fs::metadata(record).and_then(|metadata| metadata.modified());
     let record: Record = serde_json::from_slice(&fs::read(record).ok()?).ok()?;

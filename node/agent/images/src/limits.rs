@@ -42,7 +42,7 @@ pub const KEPT_ROOTS: usize = 256;
 pub const KEPT_ROOTS_PER_INDEX: usize = 2;
 /// How long an unused writable layer is kept even on a full disk, so that it outlasts a restart's backoff.
 pub const KEPT_ROOT_GRACE: Duration = Duration::from_secs(600);
-/// How long an unused writable layer is kept whose data waits for a carry-over.
+/// How long an unused writable layer is kept if its data waits for a carry-over.
 pub const CARRY_SOURCE_KEPT: Duration = Duration::from_secs(30 * 86_400);
 /// How long a launch waits for the task that still uses its layer. Longer: it gets a new one, and a carry-over fails.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(30);
@@ -76,7 +76,7 @@ pub const DOWNLOAD_FILES: usize = 1024;
 pub const DOWNLOAD_GRACE: Duration = Duration::from_secs(600);
 /// How often a download is synced. A power cut loses what has arrived since.
 pub const DOWNLOAD_SYNC: Duration = Duration::from_secs(1);
-/// The least bytes in one request under a bandwidth limit. Ours: a TLS handshake adds about 5%.
+/// The smallest request under a bandwidth limit, in bytes. Ours: a TLS handshake adds about 5%.
 pub const LIMITED_REQUEST_BYTES: u64 = 128 * 1024;
 /// How long a download in a site may make no progress. Longer: the agent stops waiting for a neighbour, and its failed
 /// attempts count.
@@ -85,7 +85,7 @@ pub const SITE_STALL: Duration = Duration::from_secs(900);
 pub const SHARED_PIECE_BYTES: u64 = 1024 * 1024;
 /// How often an agent asks the neighbour that it follows for more bytes.
 pub const SHARING_POLL: Duration = Duration::from_millis(250);
-/// How often a downloading agent asks all neighbours what they do.
+/// How often a downloading agent queries the progress of all neighbours.
 pub const SHARING_SURVEY: Duration = Duration::from_secs(1);
 /// Downloads of neighbours that an agent copies at once without needing them. More: the request is ignored.
 pub const REPLICAS: usize = 4;

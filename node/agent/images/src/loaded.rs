@@ -23,7 +23,7 @@ impl Images {
     /// in bytes of each.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] for a bad archive, or the disk's.
+    /// [`io::ErrorKind::InvalidData`] for a bad archive, or an IO error.
     pub fn load(&self, archive: impl Read) -> io::Result<Vec<(String, Digest, u64)>> {
         self.layers.make()?;
         let (mut archive, mut file) = (BufReader::new(archive), self.layers.scratch()?);
@@ -92,7 +92,7 @@ impl Images {
     /// Stores a blob durably, and returns its digest and size.
     ///
     /// # Errors
-    /// It does not have the expected digest, or the disk's.
+    /// The blob does not have the expected digest, or an IO error.
     pub(crate) fn put_blob(
         &self,
         blob: impl Read,
@@ -143,7 +143,7 @@ impl Images {
     /// Deletes the blobs that none of these images has, except recent ones. Returns how many blobs are left.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn retain_loaded(&self, ids: &[Digest]) -> io::Result<usize> {
         let kept = ids
             .iter()

@@ -1,4 +1,4 @@
-//! Getting an image from wherever it is.
+//! Finds an image in the agent's sources, and unpacks its layers.
 
 use std::fs::File;
 use std::path::Path;
@@ -20,10 +20,10 @@ use crate::tree::Tree;
 use crate::unpack::{Expected, unpack};
 use crate::{Images, Record};
 
-/// What is known of an image, with its layers kept from being removed.
+/// An image's record, and a guard that protects its layers from removal.
 type Pulled<'a> = (Record, Pinned<'a>);
 
-/// An image, and the registry that has it; no name for folders.
+/// An image's name and its registry's host. The host is empty for local sources.
 struct Source<'a> {
     name: &'a ImageName,
     place: &'a str,
@@ -243,7 +243,7 @@ impl Images {
         )
     }
 
-    /// Has all layers of an image unpacked, those that are missing by `bring`, and then believes that it is there.
+    /// Unpacks the missing layers of an image with `unpack_layer`, and then stores its record.
     fn build<Layer>(
         &self,
         Source { name, place }: Source<'_>,

@@ -1,5 +1,5 @@
-//! Removing what a task or an image left, however deep it is: folders in folders without end would take a descriptor
-//! and some stack each.
+//! Removes directory trees of any depth. Recursion would need a descriptor and a stack frame per
+//! level, and a task or an image can nest directories without limit.
 
 use std::fs;
 use std::io;
@@ -14,10 +14,11 @@ const FLAGS: OFlags = OFlags::RDONLY
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
-/// Removes a folder with all that is in it; none is fine. Nobody else may use it.
+/// Removes a directory and its content. A missing directory is not an error. No other process may
+/// be using it.
 ///
 /// # Errors
-/// The disk's: some of it may be left.
+/// An IO error. Some files may remain.
 pub fn remove_tree(directory: &Path) -> io::Result<()> {
     let top = match rustix::fs::openat(CWD, directory, FLAGS, Mode::empty()) {
         Err(Errno::NOENT) => return Ok(()),
@@ -28,8 +29,8 @@ pub fn remove_tree(directory: &Path) -> io::Result<()> {
     fs::remove_dir(directory)
 }
 
-/// Removes what is in a folder, and lifts the folders that are in its folders to their place. Says whether there was
-/// anything.
+/// Removes the entries of `top`, after moving the subdirectories of its directories up into `top`.
+/// Returns whether it had any entries.
 fn remove_once(top: &OwnedFd, lifted: &mut u64) -> io::Result<bool> {
     let mut found = false;
     for entry in Dir::read_from(top)? {
@@ -53,7 +54,7 @@ fn remove_once(top: &OwnedFd, lifted: &mut u64) -> io::Result<bool> {
                 _ => rustix::fs::unlinkat(&directory, inner, AtFlags::empty())?,
             }
         }
-        // One that was filled while it was read is met again.
+        // If entries were added during the listing, the next pass removes them.
         match rustix::fs::unlinkat(top, name, AtFlags::REMOVEDIR) {
             Err(Errno::NOTEMPTY) => {}
             removed => removed?,
@@ -77,7 +78,7 @@ fn lift(
         *lifted += 1;
         let place = format!("lifted-{lifted}");
         match rustix::fs::renameat_with(directory, name, top, &place, RenameFlags::NOREPLACE) {
-            // Whoever filled it may have known this name.
+            // The tree's author may have guessed this name.
             Err(Errno::EXIST) => {}
             done => return Ok(done?),
         }

@@ -74,7 +74,7 @@ impl Resolved {
         all.max_by_key(|it| it.time)
     }
 
-    /// Its layers have a digest and a size.
+    /// Converts it to a draft whose layers are (digest, size) pairs.
     pub fn into_draft(self) -> Draft<(Digest, u64)> {
         Draft {
             config: self.config.into_bytes(),

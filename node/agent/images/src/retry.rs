@@ -68,7 +68,7 @@ pub struct Retries {
     is_registry: bool,
 }
 
-/// Those for a registry.
+/// The retries for a registry.
 impl Default for Retries {
     fn default() -> Retries {
         Retries {

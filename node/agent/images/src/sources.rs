@@ -1,4 +1,4 @@
-//! Where an agent has images from.
+//! The directories and registries from which an agent pulls images.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,12 +6,13 @@ use std::path::PathBuf;
 
 use http::Uri;
 
-/// What an agent is told of that.
+/// An agent's settings for image sources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sources {
-    /// Where images are looked for whose names say nothing of it, in order; folders have others, too.
+    /// The sources to search, in order. Registries serve only names of Docker Hub; directories
+    /// serve any name.
     pub places: Vec<Place>,
-    /// The configuration of Docker with the agent's logins.
+    /// The Docker configuration file with the agent's registry credentials.
     pub logins: Option<PathBuf>,
     /// Insecure registries, as HOST or HOST:PORT, besides those on loopback.
     pub insecure: Vec<String>,
@@ -19,16 +20,16 @@ pub struct Sources {
     pub certificates: PathBuf,
 }
 
-/// A place with images.
+/// A source of images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// A folder of this machine.
+    /// A local directory.
     Directory(PathBuf),
     /// A registry.
     Registry(Uri),
 }
 
-/// The registry of Docker itself.
+/// The URL of Docker Hub.
 const HUB: &str = "https://registry-1.docker.io";
 
 impl Default for Sources {
@@ -43,10 +44,10 @@ impl Default for Sources {
 }
 
 impl Place {
-    /// Reads a URL, or the absolute path of a folder.
+    /// Parses a URL, or the absolute path of a directory.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// `text` is neither.
     pub fn parse(text: &str) -> Result<Place, String> {
         let path = text.strip_prefix("file://").unwrap_or(text);
         if path.starts_with('/') && !path.contains('\0') {

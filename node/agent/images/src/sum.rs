@@ -1,4 +1,4 @@
-//! Reading with a sum, and within an allowance.
+//! Computes SHA-256 digests of streams and byte strings.
 
 use std::io::{self, Read};
 
@@ -7,7 +7,7 @@ use shoal_agent::image::Digest;
 
 use crate::allowance::Allowance;
 
-/// Reads, and knows what was read.
+/// A reader that hashes and counts its bytes, and deducts them from an allowance.
 pub struct HashingReader<'a, R> {
     inner: R,
     sum: Context,
@@ -16,7 +16,7 @@ pub struct HashingReader<'a, R> {
 }
 
 impl<'a, R: Read> HashingReader<'a, R> {
-    /// From here on.
+    /// Wraps `inner`, starting at its current position.
     pub fn new(inner: R, allowance: &'a Allowance) -> HashingReader<'a, R> {
         HashingReader {
             inner,
@@ -26,10 +26,10 @@ impl<'a, R: Read> HashingReader<'a, R> {
         }
     }
 
-    /// Reads what is left, and says the digest and the length of all of it.
+    /// Reads to the end, and returns the digest and the length of the whole stream.
     ///
     /// # Errors
-    /// The reader's, or the allowance is used up.
+    /// A read fails, or the allowance is used up.
     pub fn finish(mut self) -> io::Result<(Digest, u64)> {
         io::copy(&mut self, &mut io::sink())?;
         Ok((digest(self.sum), self.length))
@@ -46,7 +46,7 @@ impl<R: Read> Read for HashingReader<'_, R> {
     }
 }
 
-/// The digest that was summed up.
+/// Finishes a hash, and returns its digest.
 pub fn digest(sum: Context) -> Digest {
     let digits = sum.finish();
     let digits = digits.as_ref().iter().map(|byte| format!("{byte:02x}"));

@@ -1,4 +1,4 @@
-//! Images as strangers make them, from folders, archives, and a registry that is played here.
+//! Tests with untrusted images from directories, archives and a mock registry.
 
 mod bundles;
 mod kept;
@@ -26,13 +26,13 @@ use crate::*;
 
 const TASK: ContainerId = ContainerId(7);
 
-/// What stands in a layer: a path as it is, its kind, and its content or where it leads.
+/// An entry of a layer: its raw path, its type, and its content or link target.
 type Entry<'a> = (&'a str, EntryType, &'a str);
 
 const FILE: EntryType = EntryType::Regular;
 const DIRECTORY: EntryType = EntryType::Directory;
 
-/// Whether this test can do what an agent with images does.
+/// Whether the test runs as root, which unpacking needs. If not, it is reported as skipped.
 fn is_root() -> bool {
     let is_root = rustix::process::getuid().is_root();
     if !is_root {
@@ -41,7 +41,7 @@ fn is_root() -> bool {
     is_root
 }
 
-/// Writes names as no honest program would. All are for everybody, and want to run as their owner.
+/// Builds a layer without validating its paths. All entries have mode 6755.
 fn layer(entries: &[Entry<'_>]) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
     for (path, kind, content) in entries {
@@ -155,11 +155,11 @@ fn a_layer_must_match_its_digests_and_size() {
     assert!(!take(&right[..700], None, &digest).is_empty());
 }
 
-/// An archive of one block may stand for more than any disk has.
+/// A sparse entry in a one-block archive can expand beyond any disk.
 #[test]
 fn sparse_holes_count_towards_the_size_limit() {
     let mut header = tar::Header::new_gnu();
-    // Nobody wants it, so that it would be read and not written.
+    // This marker is ignored, so its content would be read but never written.
     header.set_path(".wh..wh.a").unwrap();
     header.set_entry_type(EntryType::GNUSparse);
     header.set_size(0);
@@ -231,7 +231,7 @@ fn config(layers: &[Vec<u8>], process: &Value) -> Vec<u8> {
     config.to_string().into_bytes()
 }
 
-/// What `docker save` writes.
+/// Builds an archive in the format of `docker save`.
 fn saved(name: &str, layers: &[Vec<u8>], process: &Value) -> Vec<u8> {
     let names: Vec<String> = (0..layers.len())
         .map(|n| format!("{n}/layer.tar"))
@@ -253,7 +253,7 @@ fn saved(name: &str, layers: &[Vec<u8>], process: &Value) -> Vec<u8> {
     archive.into_inner().unwrap()
 }
 
-/// The parts of an image by their digests, and the document that leads to them.
+/// Builds an OCI image, and returns its index and its blobs by digest.
 fn parts(layers: &[Vec<u8>], process: &Value) -> (Value, BTreeMap<String, Vec<u8>>) {
     let mut all = BTreeMap::new();
     let mut add = |kind: &str, bytes: Vec<u8>| {
@@ -275,7 +275,7 @@ fn parts(layers: &[Vec<u8>], process: &Value) -> (Value, BTreeMap<String, Vec<u8
     (json!({ "schemaVersion": 2, "manifests": [manifest] }), all)
 }
 
-/// An agent that has images from this folder.
+/// An image store whose only source is the directory `images`.
 fn agent(home: &Path, images: &Path) -> Images {
     let sources = Sources {
         places: vec![Place::Directory(images.to_owned())],
@@ -340,7 +340,7 @@ fn images_are_pulled_from_a_directory_and_pruned_when_unused() {
     let other = provide("shop/app:2", ContainerId(8)).unwrap();
     assert_eq!(other.layers, root.layers[..1]);
     agent.release(ContainerId(8));
-    // A task keeps its layers, and a name its image.
+    // Pruning spares the layers of a running task, and the images named in `kept`.
     let left = || layers::names(&home.path().join("images/layers")).len();
     let prune = |kept: &[&str]| {
         let kept = kept.iter().map(ToString::to_string).collect();
@@ -359,7 +359,7 @@ fn images_are_pulled_from_a_directory_and_pruned_when_unused() {
     agent.release(TASK);
     prune(&["shop/app:2"]);
     assert_eq!(left(), 1);
-    // It is there without the folder that it came from.
+    // A cached image does not need its source directory.
     fs::remove_dir_all(images.path()).unwrap();
     provide("shop/app:2", TASK).unwrap();
     agent.release(TASK);
@@ -380,7 +380,7 @@ fn a_reused_root_has_no_files_of_the_previous_task() {
     };
     let (root, number) = provide(TASK, Some(70_000));
     if root.stacked == 0 {
-        // Without overlayfs each has a copy, and none is kept.
+        // Without overlayfs each task gets a copy, which is never reused.
         return shoal_testkit::skip("needs overlayfs");
     }
     for name in ["changes", "work"] {
@@ -407,7 +407,7 @@ fn a_reused_root_has_no_files_of_the_previous_task() {
     assert_eq!(agent.root(next), Some(root), "it has just been made");
 }
 
-/// An agent with the image `a:1`, and the folders that they are in.
+/// An image store with the image `a:1`, and the temporary directories of both.
 fn with_image() -> (Images, [tempfile::TempDir; 2]) {
     let (home, images) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let image = saved("a:1", &[layer(&[("a", FILE, "1")])], &Value::Null);
@@ -423,7 +423,7 @@ fn a_root_released_during_a_restart_is_kept_whole_or_not_at_all() {
     let (agent, _directories) = with_image();
     let provide = || agent.provide(&Image::named("a:1"), TASK, None, &Cancel::default());
     if provide().unwrap().stacked == 0 {
-        // Without overlayfs each has a copy, and none is kept.
+        // Without overlayfs each task gets a copy, which is never reused.
         return shoal_testkit::skip("needs overlayfs");
     }
     let mut seen = 0;
@@ -438,7 +438,7 @@ fn a_root_released_during_a_restart_is_kept_whole_or_not_at_all() {
                 agent.release(TASK);
             });
             together.wait();
-            // It fails if its new folder is the one that is left.
+            // This fails if the other thread releases the new directory.
             drop(provide());
         });
         for kept in agent.spare.stale(Instant::now() + limits::SPARE_ROOT_TTL) {
@@ -466,18 +466,19 @@ fn leftovers_of_a_previous_agent_process_are_removed_at_once() {
     assert!(!old.exists() && own.exists());
 }
 
-/// A registry that gives nothing without a token, and sends its parts from elsewhere, where connections break.
+/// A mock registry that requires a token, and redirects blobs to a second server that drops
+/// connections.
 struct Registry {
-    /// The document that leads to the others.
+    /// The image index.
     index: Vec<u8>,
     blobs: BTreeMap<String, Vec<u8>>,
     here: String,
     elsewhere: String,
-    /// Where each request came, for what, and what showed who asks.
+    /// The server, the path and the `Authorization` header of each request.
     heard: Mutex<Vec<String>>,
 }
 
-/// What somebody asks for, who that is, and from which byte on.
+/// Reads a request, and returns its path, its `Authorization` header and the start of its range.
 fn asked(stream: TcpStream) -> io::Result<(String, String, usize)> {
     let mut lines = BufReader::new(stream).lines();
     let first = lines.next().transpose()?.unwrap_or_default();
@@ -568,7 +569,7 @@ fn a_pull_authenticates_and_resumes_after_a_broken_connection() {
         let registry = Arc::clone(&registry);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                // Whoever is not answered says so.
+                // The client reports a failed response.
                 let _broken = registry.answer(stream.unwrap(), is_here);
             }
         });
@@ -595,7 +596,7 @@ fn a_pull_authenticates_and_resumes_after_a_broken_connection() {
     let elsewhere = heard.iter().filter(|line| line.starts_with("elsewhere"));
     // The configuration, and the layer twice.
     assert_eq!(elsewhere.clone().count(), 3, "{heard:?}");
-    // Nobody else is shown what the registry is.
+    // The second server never receives the registry's credentials.
     assert!(
         elsewhere.clone().all(|line| line.ends_with(' ')),
         "{heard:?}"

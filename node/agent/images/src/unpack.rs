@@ -1,4 +1,4 @@
-//! Layers: unpacked while their digests are taken, and believed only if those are right.
+//! Unpacks a layer while hashing it, and accepts it only if its digests match.
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
@@ -14,19 +14,19 @@ use crate::pax::Headers;
 use crate::sum::HashingReader;
 use crate::tree::{About, Tree};
 
-/// What a layer must be.
+/// The expected digests of a layer.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected<'a> {
-    /// As it is packed, where that is known: its digest and length.
+    /// The digest and the length of the compressed layer, if they are known.
     pub packed: Option<(&'a Digest, u64)>,
-    /// As it is unpacked.
+    /// The digest of the uncompressed layer.
     pub plain: &'a Digest,
 }
 
-/// Unpacks a layer into a folder. Nobody may use that if this fails.
+/// Unpacks a layer into a directory. After an error, the caller must discard the directory.
 ///
 /// # Errors
-/// For people: it is another one, or cannot be read, or has too much in it.
+/// A digest does not match, or the layer is unreadable or exceeds a limit.
 pub fn unpack(
     from: impl Read,
     expected: Expected<'_>,
@@ -46,7 +46,7 @@ pub fn unpack(
         _ => Box::new(&mut packed),
     };
     let (plain, _) = unpack_plain(plain, &mut tree, allowance)?;
-    // What was read ahead has been summed already.
+    // The buffered bytes are already hashed.
     let (digest, length) = packed.into_inner().finish()?;
     if let Some((wanted, size)) = expected.packed
         && (digest != *wanted || length != size)
@@ -91,7 +91,7 @@ fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::
         let attributes = headers.finish();
         allowance.take_file()?;
         if entry.header().entry_type() == EntryType::GNUSparse {
-            // Its holes are not in the archive, and are read and written as zeroes all the same.
+            // Holes are not in the archive, but they are read and written as zeroes.
             allowance.take(entry.size())?;
         }
         let path = entry.path_bytes().into_owned();
@@ -120,7 +120,7 @@ fn add(
     }
     let header = entry.header();
     let about = About {
-        // Some programs leave a field empty that has nothing to say.
+        // Some tar writers leave unused fields empty.
         owner: (header.uid().unwrap_or(0), header.gid().unwrap_or(0)),
         mode: header.mode()?,
         modified: header.mtime()?,
@@ -138,7 +138,7 @@ fn add(
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
             tree.file(path, about, entry)
         }
-        // A task has the devices that its agent gives it, and comments are for nobody.
+        // Devices come from the agent, not from the image. Global PAX headers are ignored.
         EntryType::Char | EntryType::Block | EntryType::XGlobalHeader => Ok(()),
         other => Err(io::Error::other(format!("it is of type {other:?}"))),
     }

@@ -144,7 +144,7 @@ impl Downloads {
     /// Moves a delivered blob to those of the loaded images.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn keep_loaded(&self, mut entry: Entry<'_>) -> io::Result<()> {
         let path = self.loaded.join(blob_name(&entry.blob.id));
         let directory = path.parent().expect("a blob is in a directory");
@@ -157,7 +157,7 @@ impl Downloads {
     /// Answers an authenticated neighbour. It blocks.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn answer(self: &Arc<Self>, Query { blob, action }: Query) -> io::Result<Answer> {
         let (name, loaded) = (blob.name(), self.loaded.join(blob_name(&blob.id)));
         let stored = self.store.holding(&name);
@@ -235,7 +235,8 @@ impl Downloads {
         })
     }
 
-    /// Removes the downloads that were unused for `age` or exceed the limits, except those with the `kept` names.
+    /// Removes the downloads that were unused for `age` or exceed the limits, except those named in
+    /// `kept`.
     pub(crate) fn collect(&self, age: Duration, kept: &BTreeSet<String>) {
         self.store.collect(age.max(limits::DOWNLOAD_GRACE), kept);
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 pub(super) struct Pace {
     /// The neighbours that use the uplink.
     pub rivals: u64,
-    /// The received bytes that time has not yet paid for.
+    /// The received bytes that exceed the rate limit so far.
     pub debt: u64,
     paid: Option<Instant>,
 }

@@ -81,7 +81,7 @@ impl<'a, 'b> Sink<'a, 'b> {
     /// Appends bytes. It slows down a server that sends more than was requested.
     ///
     /// # Errors
-    /// The blob is too large, or the disk's.
+    /// The blob is too large, or an IO error.
     pub async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let length = bytes.len() as u64;
         counter(&catalogue::AGENT_DOWNLOAD_BYTES, &["uplink"]).increment(length);

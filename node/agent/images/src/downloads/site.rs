@@ -28,7 +28,7 @@ pub trait Site: Debug + Send + Sync {
 /// A request to a neighbour, as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Query {
-    /// Its subject.
+    /// The blob that the request is about.
     pub blob: Blob,
     /// What the neighbour should do.
     pub action: Action,
@@ -37,11 +37,11 @@ pub struct Query {
 /// What a [`Query`] asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
-    /// Only a report.
+    /// Report how much of the blob is stored.
     Report,
-    /// One piece from this offset.
+    /// Send one piece from this offset.
     Read(u64),
-    /// That the neighbour keeps a copy.
+    /// Keep a copy of the blob.
     Replicate,
 }
 
@@ -49,20 +49,20 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     pub(super) holding: Holding,
-    /// Whether it downloads any blob.
+    /// Whether the neighbour downloads any blob over the uplink.
     pub(super) uses_uplink: bool,
     #[serde(skip)]
     pub(super) piece: Vec<u8>,
 }
 
 impl Answer {
-    /// Its wire form.
+    /// Serializes the response.
     pub fn encode(&self) -> Vec<u8> {
         let head = serde_json::to_vec(self).expect("it is plain data");
         [&head[..], b"\n", &self.piece].concat()
     }
 
-    /// `None` if the bytes are malformed.
+    /// Parses a response. `None` if the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Option<Answer> {
         let end = bytes.iter().position(|byte| *byte == b'\n')?;
         let head: Answer = serde_json::from_slice(&bytes[..end]).ok()?;

@@ -161,7 +161,7 @@ pub struct Entry<'a> {
 }
 
 impl Entry<'_> {
-    /// Its file.
+    /// The path of the downloaded file.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -214,7 +214,8 @@ impl Entry<'_> {
         }
     }
 
-    /// Discards the bytes. The old checkpoint goes first, so that it never describes new content.
+    /// Discards the bytes. The old checkpoint is removed first, so that it never describes new
+    /// content.
     pub(super) fn restart(&mut self, validator: Option<String>) -> io::Result<()> {
         match fs::remove_file(self.path.with_extension("json")) {
             Ok(()) => shoal_durable::sync_folder(&self.store.directory)?,

@@ -111,7 +111,8 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    /// Lets a neighbour try meanwhile. In a site, a download that has begun outlasts a cut of the uplink.
+    /// Waits before a retry, and lets a neighbour try meanwhile. In a site, a download that has
+    /// begun survives an outage of the uplink.
     async fn back_off(&mut self, retries: &mut Retries, failure: Failure) -> Result<(), Failure> {
         self.entry.publish(Phase::Following);
         self.entry.save()?;
@@ -183,7 +184,7 @@ impl<'a> Transfer<'a> {
                     break;
                 }
                 if downloads.bandwidth() > 0 {
-                    // A pause follows.
+                    // Sync now, because the rate limit pauses the download next.
                     entry.save()?;
                 }
                 if entry.length() <= before {
@@ -203,7 +204,7 @@ impl<'a> Transfer<'a> {
     }
 }
 
-/// Keeps a second copy on a neighbour, for as long as this agent is the one to download.
+/// Keeps a second copy on a neighbour while this agent is the site's downloader.
 async fn lead(
     downloads: &Downloads,
     blob: &Blob,

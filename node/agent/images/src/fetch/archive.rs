@@ -17,7 +17,7 @@ use super::times::{self, Times};
 use super::tree::Tree;
 use super::{Budget, Counted, limits};
 
-/// The longest path that Linux takes.
+/// The longest path that Linux accepts.
 const PATH_BYTES: u64 = 4096;
 /// The names of archives. Mesos has all but those of zstd.
 const SUFFIXES: [&str; 10] = [
@@ -136,7 +136,7 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 write(&mut entry, &name, mode, tree, budget)?;
             }
-            // A comment for all entries.
+            // A global PAX header, which is ignored.
             EntryType::XGlobalHeader => {}
             other => {
                 let name = name.display();
@@ -146,7 +146,7 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
         if !matches!(kind, EntryType::Link | EntryType::XGlobalHeader) {
             times.set(tree, &name, times::of_tar(&mut entry))?;
         }
-        // What stands there of something that is no file counts, too.
+        // The content of an entry that is not a regular file also counts towards the budget.
         let mut rest = Counted {
             inner: entry,
             budget,

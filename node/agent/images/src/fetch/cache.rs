@@ -1,8 +1,8 @@
-//! What was fetched and is kept for later tasks: each file once for each user, the newest used longest.
+//! The fetcher's cache. It stores each file once per user, and evicts the least recently used.
 //!
-//! A file comes with what its server said of its version, and with its sum, which is looked at whenever it is used:
-//! nothing that broke on the disk gets to a task. What deliberately does not live here: whether a kept file is still
-//! the right one; its server says that, or the digest in its URI.
+//! Each file is stored with its HTTP validators and its SHA-256. The checksum is verified on each
+//! use, so a corrupted file never reaches a task. The cache does not decide whether a file is
+//! current: its server or the digest in its URI does.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
@@ -20,29 +20,29 @@ use super::Budget;
 use crate::downloads::Downloads;
 use crate::fetch::limits;
 
-/// The kept files of an agent.
+/// An agent's cache of fetched files.
 #[derive(Debug)]
 pub struct Cache {
     directory: PathBuf,
-    /// Bytes of all of them.
+    /// The capacity in bytes.
     most: u64,
-    /// Files that a task looks at, or fetches.
+    /// The names of the slots that tasks have locked.
     busy: Mutex<BTreeSet<String>>,
     downloads: Option<Arc<Downloads>>,
 }
 
-/// What is known of a file.
+/// The checksum and the HTTP validators of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// Its SHA-256, in lower-case hexadecimal.
     pub sum: String,
-    /// As its server said it.
+    /// The server's `ETag` header.
     pub etag: Option<String>,
-    /// The same.
+    /// The server's `Last-Modified` header.
     pub modified: Option<String>,
 }
 
-/// The place of one file, which one task at a time has.
+/// An exclusive lock on the cache entry of one file.
 #[derive(Debug)]
 pub struct Slot<'a> {
     cache: &'a Cache,
@@ -56,13 +56,13 @@ impl Drop for Slot<'_> {
     }
 }
 
-/// The end of the name of what is known of a file.
+/// The extension of the file that holds an entry's metadata.
 const METADATA: &str = "json";
 /// The extension of a file that is being staged.
 const PARTIAL: &str = "partial";
 
 impl Cache {
-    /// One in this folder, with what is there, and room for so many bytes.
+    /// Opens a cache of at most `most` bytes in `directory`. Existing entries stay valid.
     pub fn new(directory: PathBuf, most: u64) -> Cache {
         Cache {
             directory,
@@ -88,10 +88,10 @@ impl Cache {
             .is_some_and(|name| busy.contains(&*name.to_string_lossy()))
     }
 
-    /// The place of what this user fetches from there. Waits for whoever has it.
+    /// Locks the entry for this user and URI. Waits while another task holds the lock.
     ///
     /// # Errors
-    /// Nobody wants the file any more.
+    /// The fetch was cancelled.
     pub(super) fn slot(&self, user: u32, uri: &str, budget: &mut Budget) -> io::Result<Slot<'_>> {
         let mut sum = Context::new(&SHA256);
         sum.update(format!("{user} {uri}").as_bytes());
@@ -117,7 +117,7 @@ impl Cache {
         Ok(&self.directory)
     }
 
-    /// Removes what was used longest ago, until so many bytes more fit.
+    /// Evicts the least recently used files until `bytes` more fit.
     fn make_room(&self, bytes: u64) -> io::Result<()> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -151,17 +151,17 @@ impl Slot<'_> {
         self.cache.directory.join(&self.name)
     }
 
-    /// What is known of the file, if it is kept.
+    /// The metadata of the file, if it is cached.
     pub fn known<T: DeserializeOwned>(&self) -> Option<T> {
         let metadata = fs::read(self.path().with_extension(METADATA)).ok()?;
         let there = self.path().is_file();
         serde_json::from_slice(&metadata).ok().filter(|_| there)
     }
 
-    /// Copies the kept file; false if it is not what it was, and then it is gone.
+    /// Copies the cached file to `to`. If its checksum is wrong, removes it and returns false.
     ///
     /// # Errors
-    /// The disk's, or the budget is used up.
+    /// An IO error, or the budget is used up.
     pub(super) fn copy(
         &self,
         known: &Version,
@@ -170,7 +170,7 @@ impl Slot<'_> {
     ) -> io::Result<bool> {
         let mut from = File::open(self.path())?;
         if copy(&mut from, Some(&mut *to), budget)? == known.sum {
-            // Only the order in which files are removed depends on it.
+            // A failure affects only the order of eviction.
             let _older = from.set_modified(SystemTime::now());
             return Ok(true);
         }
@@ -198,7 +198,7 @@ impl Slot<'_> {
         let _none = fs::remove_file(self.path().with_extension(METADATA));
     }
 
-    /// Keeps a file that was fetched. One that does not fit is not kept.
+    /// Adds a fetched file to the cache, unless it exceeds the capacity.
     pub fn keep(&self, file: &Path, version: &impl Serialize) {
         if let Err(error) = self.try_keep(file, version) {
             tracing::warn!(%error, "cannot cache a fetched file for later tasks");
@@ -214,7 +214,7 @@ impl Slot<'_> {
         }
         self.cache.directory()?;
         self.cache.make_room(length)?;
-        // The file last: without it nothing is known.
+        // Write the file last: the metadata is ignored until the file exists.
         self.describe(version)?;
         fs::copy(file, self.path()).map(drop)
     }
@@ -223,12 +223,12 @@ impl Slot<'_> {
 /// The SHA-256 of a file.
 ///
 /// # Errors
-/// The disk's, or the budget is used up.
+/// An IO error, or the budget is used up.
 pub fn sum(path: &Path, budget: &mut Budget) -> io::Result<String> {
     copy(&mut File::open(path)?, None, budget)
 }
 
-/// Reads a file to its end, and says its sum. Only what is written counts as fetched.
+/// Reads a file to its end, and returns its SHA-256. Only written bytes count towards the budget.
 fn copy(from: &mut File, mut to: Option<&mut File>, budget: &mut Budget) -> io::Result<String> {
     let (mut sum, mut buffer) = (Context::new(&SHA256), vec![0; limits::PIECE_BYTES]);
     loop {

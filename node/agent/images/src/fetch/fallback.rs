@@ -49,7 +49,8 @@ pub fn keep_copies(
     })
 }
 
-/// Writes what `uri` names to `file` at `path`. With [`FetchOptions::fallback`], it uses and renews the copy there.
+/// Writes the content of `uri` to `file` at `path`. With [`FetchOptions::fallback`], it uses and
+/// renews the copy there.
 pub(super) fn retrieve(
     uri: &str,
     file: &mut File,

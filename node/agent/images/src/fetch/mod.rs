@@ -1,7 +1,7 @@
-//! The fetcher: brings what a task's URIs name into its sandbox before the task starts.
+//! The fetcher: downloads a task's URIs into its sandbox before the task starts.
 //!
-//! The sandbox belongs to the agent until all is there, so that nobody can move a path under the
-//! fetcher's hands. What deliberately does not live here: which task may start.
+//! The agent owns the sandbox until the fetch is complete, so no other process can swap a path
+//! meanwhile. This module does not decide which task may start.
 
 // `eprintln!` panics when standard error is closed.
 
@@ -39,11 +39,11 @@ pub use self::staged::stage;
 /// The directory in a sandbox that the agent reserves for its own files. Nothing is fetched into it.
 pub const PRIVATE_DIRECTORY: &str = ".private";
 
-/// How much one task may still fetch, archives and what is in them counted alike.
+/// The remaining fetch limits of one task. Archives and their extracted content both count.
 #[derive(Debug)]
 struct Budget {
     bytes: u64,
-    /// What the task may take of the disk, if that is what `bytes` began with.
+    /// The task's disk quota, if that was the initial value of `bytes`.
     quota: Option<u64>,
     reserve: Reserve,
     files: u64,
@@ -64,7 +64,7 @@ impl Budget {
         }
     }
 
-    /// Takes these bytes, or says why not.
+    /// Deducts `bytes`. Fails if the fetch was cancelled, timed out or exceeds a limit.
     fn take(&mut self, bytes: u64) -> io::Result<()> {
         let why = if self.cancel.is_cancelled() {
             "cancelled because the task was killed".to_owned()
@@ -96,14 +96,14 @@ impl Budget {
         self.until = Instant::now() + limits::FETCH_TIME;
     }
 
-    /// Empties a file that is to be written again; what was in it counts no more.
+    /// Truncates a file that will be rewritten, and returns its bytes to the budget.
     fn discard(&mut self, file: &mut File) -> io::Result<()> {
         self.bytes += file.stream_position()?;
         file.set_len(0)?;
         file.rewind()
     }
 
-    /// Takes an entry of this tree, and the folders that were made in it since the last one.
+    /// Deducts one entry, and the directories that `tree` has created since the previous one.
     fn take_file(&mut self, tree: &Tree<'_>) -> io::Result<()> {
         self.files = self.files.checked_sub(1).ok_or_else(|| {
             io::Error::other(format!("it has more than {} files", limits::FETCHED_FILES))
@@ -128,18 +128,18 @@ impl<R: Read> Read for Counted<'_, R> {
     }
 }
 
-/// For whom is fetched, and what may be kept of it.
+/// The owner, the cache and the limits of one fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchOptions<'a> {
-    /// Everything will be its.
+    /// The user that will own the fetched files.
     pub owner: Option<&'a Identity>,
     /// The user that reads local files, if it is not `owner`.
     pub reader: Option<&'a Identity>,
-    /// For files that may be used again.
+    /// The cache for reusable files.
     pub cache: Option<&'a Cache>,
-    /// The URIs whose files may be; those with a digest always may.
+    /// The URIs that may be cached. A URI with a digest always may.
     pub kept: &'a [Arc<str>],
-    /// Bytes that the task may take of the disk, if it is held to that.
+    /// The task's disk quota in bytes, if it is enforced.
     pub quota: Option<u64>,
     /// The version of the task's service, for which files may be [staged](stage).
     pub version: Option<&'a str>,
@@ -147,11 +147,11 @@ pub struct FetchOptions<'a> {
     pub fallback: Option<&'a Path>,
 }
 
-/// Fetches one URI after the other into a folder that nobody else may write to, and gives everything
-/// to its owner. Blocks; must be called on a thread of the runtime that may.
+/// Fetches the URIs in order into `sandbox`, and assigns the files to the owner. No other process
+/// may write to `sandbox`. Call it on a blocking thread of the runtime.
 ///
 /// # Errors
-/// For people: which URI, and why.
+/// The message names the URI and the cause.
 pub fn fetch(
     uris: &[Uri],
     sandbox: &Path,
@@ -167,7 +167,8 @@ pub fn fetch(
     Ok(())
 }
 
-/// A URI without its login: logs and status updates have more readers than the task has.
+/// Hides the credentials in a URI, because more users can read logs and status updates than the
+/// task.
 fn redact(uri: &str) -> String {
     let Some((scheme, rest)) = uri.split_once("://") else {
         return uri.to_owned();
@@ -199,7 +200,7 @@ fn fetch_one(
         .map_err(|error| io::Error::new(error.kind(), format!("cannot extract it: {error}")))
 }
 
-/// Parts a URI from the digest that stands at its end, if one does.
+/// Splits an optional `#sha256=` suffix off a URI.
 fn digest(uri: &str) -> io::Result<(&str, Option<String>)> {
     let Some((from, digest)) = uri.split_once("#sha256=") else {
         return Ok((uri, None));
@@ -213,7 +214,7 @@ fn digest(uri: &str) -> io::Result<(&str, Option<String>)> {
     }
 }
 
-/// Writes to a file what a URI names: what was kept of it, if that is still it.
+/// Writes the content of `from` to `file`. Uses the cached copy if that is still current.
 fn retrieve(
     from: &str,
     digest: Option<&str>,
@@ -224,7 +225,7 @@ fn retrieve(
 ) -> io::Result<()> {
     let may_be_kept = digest.is_some() || options.kept.iter().any(|kept| &**kept == from);
     let user = options.owner.map_or(0, |owner| owner.uid);
-    // What is on the machine anyway is not kept twice.
+    // Local files are not cached.
     let cache = options
         .cache
         .filter(|_| may_be_kept && source::is_remote(from));
@@ -283,10 +284,10 @@ fn check(digest: Option<&str>, sum: &str) -> io::Result<()> {
     }
 }
 
-/// Empties a sandbox in which no process ever ran.
+/// Removes a sandbox in which no process has run.
 ///
 /// # Errors
-/// The disk's.
+/// An IO error.
 pub fn empty(sandbox: &Path) -> io::Result<()> {
     match fs::remove_dir_all(sandbox) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -1,4 +1,4 @@
-//! Where files come from: HTTP, with or without TLS, and the agent's own disk.
+//! Reads a URI over HTTP or HTTPS, or from the agent's disk.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -13,21 +13,21 @@ use super::cache::{Cache, Version};
 use super::interruptible::Interruptible;
 use super::{Budget, Counted};
 
-/// What came of a URI.
+/// The result of reading a URI.
 #[derive(Debug)]
 pub enum Fetched {
-    /// All of it, of this version, whose sum is not known.
+    /// The whole file was copied. The version has no checksum yet.
     Whole(Version),
-    /// Nothing: the version that is known is still the newest.
+    /// Nothing was copied, because the known version is current.
     Unchanged,
 }
 
-/// Whether a URI names something of another machine.
+/// Whether a URI is an HTTP or HTTPS URL.
 pub fn is_remote(uri: &str) -> bool {
     uri.starts_with("http://") || uri.starts_with("https://")
 }
 
-/// Copies what a URI names, unless its server has nothing newer than what is known.
+/// Copies the content of a URI, unless its server reports that the `known` version is current.
 pub fn copy(
     (uri, digest): (&str, Option<&str>),
     cache: Option<&Cache>,
@@ -61,7 +61,8 @@ fn copy_from(from: impl io::Read + AsFd, to: &mut File, budget: &mut Budget) -> 
     Ok(())
 }
 
-/// Copies a file that the task's user may read: the kernel decides, as a process of that user reads.
+/// Copies a local file through a process of the task's user, so that the kernel checks the
+/// permissions.
 fn copy_as(owner: &Identity, path: &str, to: &mut File, budget: &mut Budget) -> io::Result<()> {
     let mut reader = Command::new("/bin/cat")
         .args(["--", path])
@@ -76,12 +77,12 @@ fn copy_as(owner: &Identity, path: &str, to: &mut File, budget: &mut Budget) -> 
     let from = reader.stdout.take().expect("it is piped");
     let copied = copy_from(from, to, budget);
     if copied.is_err() {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ended = reader.kill();
     }
     let mut why = String::new();
     if let Some(errors) = reader.stderr.take() {
-        // What it says of an error is only for people.
+        // The output only improves the error message.
         let _cut = errors.take(1024).read_to_string(&mut why);
     }
     let status = reader.wait()?;

@@ -1,4 +1,4 @@
-//! The fetcher with real files, archives and listeners, hostile ones among them.
+//! Tests the fetcher with real files, archives and servers, including malicious ones.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -13,7 +13,7 @@ use zip::write::SimpleFileOptions;
 
 use super::*;
 
-/// For the agent's own user, and nothing is kept.
+/// Fetches as the agent's user, without a cache.
 const PLAIN: FetchOptions<'_> = FetchOptions {
     fallback: None,
     reader: None,
@@ -33,14 +33,14 @@ fn uri(value: &str) -> Uri {
     }
 }
 
-/// A tar archive of these: kind, name, content or target.
+/// Builds a tar archive. Each entry is a type, a name, and the content or link target.
 fn tar_of(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());
     for (kind, name, content) in entries {
         let mut header = Header::new_gnu();
         header.set_entry_type(*kind);
         header.set_mode(0o4755);
-        // As hostile as can be: the library refuses to write such names itself.
+        // Write the name directly, because the `tar` crate rejects malicious names.
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
         let is_file = *kind == EntryType::Regular;
         if !is_file && !content.is_empty() {
@@ -60,7 +60,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     packed.finish().unwrap()
 }
 
-/// Fetches one file of that name and content from the disk.
+/// Fetches a local file with this name and content.
 fn fetched(name: &str, bytes: &[u8]) -> (tempfile::TempDir, Result<(), String>) {
     let (from, sandbox) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let path = from.path().join(name);
@@ -213,7 +213,7 @@ fn entries_keep_their_modification_times() {
     assert_eq!(time(&sandbox, "a/b"), (expected.as_second(), 0));
 }
 
-/// It would be read into memory whole.
+/// A long name would be read into memory in full.
 #[test]
 fn an_oversized_entry_name_is_rejected() {
     let mut header = Header::new_gnu();
@@ -259,7 +259,7 @@ fn no_archive_leaves_the_sandbox() {
         assert!(!sandbox.path().parent().unwrap().join("evil").exists());
         assert_eq!(fs::read_dir(there).unwrap().count(), 0, "{entries:?}");
     }
-    // What stands in the place of a link is written, and not what the link points to.
+    // An entry replaces a symbolic link, and does not write through it.
     let target = outside.path().join("kept");
     fs::write(&target, "kept").unwrap();
     let entries = [
@@ -270,7 +270,7 @@ fn no_archive_leaves_the_sandbox() {
     assert_eq!((result, &*read(&sandbox, "a")), (Ok(()), "new"));
     assert_eq!(fs::read_to_string(target).unwrap(), "kept");
 
-    // The agent makes folders there, and has them mounted.
+    // The agent creates and mounts directories under `.private`.
     let entries = [(EntryType::Symlink, "./.private/agent", "/")];
     let (_sandbox, result) = fetched("x.tar", &tar_of(&entries));
     assert!(result.unwrap_err().contains("is reserved for the agent"));
@@ -321,7 +321,7 @@ fn extraction_stops_at_its_limits_and_on_cancellation() {
     );
 }
 
-/// Answers one connection after the other with these, whatever is asked.
+/// Sends one of these responses on each connection, regardless of the request.
 fn serve(answers: Vec<String>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let to = listener.local_addr().unwrap().to_string();
@@ -348,7 +348,7 @@ async fn http_is_followed_and_its_errors_are_named() {
         (vec![found("../there"), ok.clone()], Ok(())),
         (vec![none], Err("the server responded with 404 Not Found")),
         (vec![found("ftp://127.0.0.1/")], Err("only HTTP and HTTPS")),
-        // What breaks is fetched again, and what was there of it is gone.
+        // An interrupted download is retried, and its partial content is discarded.
         (vec![cut.clone(), busy, ok], Ok(())),
         (vec![cut], Err("failed to fetch")),
     ] {
@@ -380,7 +380,7 @@ async fn https_never_falls_back_to_plain_http() {
     assert!(why.contains("does not use TLS"), "{why}");
 }
 
-/// A task gets nothing that its user could not read itself.
+/// A task cannot fetch a file that its user cannot read.
 #[test]
 fn files_are_read_as_the_tasks_user() {
     if !rustix::process::getuid().is_root() {
@@ -408,7 +408,7 @@ fn files_are_read_as_the_tasks_user() {
     assert!(why.contains("Permission denied"), "{why}");
 }
 
-/// Answers requests for a file in order, each with what this says about the headers that came.
+/// Sends these heads and bodies in order. Returns the address, and a channel with the requests.
 fn versions(
     answers: Vec<(&'static str, &'static str)>,
 ) -> (String, std::sync::mpsc::Receiver<String>) {
@@ -432,7 +432,7 @@ fn versions(
     (to, asked)
 }
 
-/// What a task gets that fetches this, and may keep it.
+/// Fetches a URI with caching enabled, and returns the content that the task gets.
 async fn kept(cache: &Arc<Cache>, value: String, owner: Option<u32>) -> Result<String, String> {
     let cache = Arc::clone(cache);
     let fetched = tokio::task::spawn_blocking(move || {
@@ -467,7 +467,7 @@ async fn a_kept_file_is_used_as_long_as_its_server_has_no_newer_one() {
         ("200 OK\r\netag: \"1\"", "one"),
         ("304 Not Modified", ""),
         ("200 OK\r\netag: \"2\"", "two"),
-        // Broken on the disk by then, and so fetched anew.
+        // The cached file is corrupted by then, so it is downloaded again.
         ("304 Not Modified", ""),
         ("200 OK\r\netag: \"2\"", "two"),
         ("200 OK", "no version"),

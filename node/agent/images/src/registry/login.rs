@@ -1,6 +1,7 @@
-//! Who pulls: logins by the configuration of Docker, `config.json` or the older `.dockercfg`.
+//! Reads registry credentials from Docker's `config.json` or the older `.dockercfg`.
 //!
-//! It starts no program, so it is safe for the configuration of a task. See `credential_store` for `credsStore` and `credHelpers`.
+//! It starts no program, so it is safe for the configuration of a task. See `credential_store` for
+//! `credsStore` and `credHelpers`.
 
 use std::path::Path;
 
@@ -68,10 +69,10 @@ pub(super) fn names_host(name: &str, host: &str) -> bool {
     name.eq_ignore_ascii_case(host) || (is_docker_hub(name) && is_docker_hub(host))
 }
 
-/// The bytes of a configuration.
+/// Reads a Docker configuration file.
 ///
 /// # Errors
-/// For people: it cannot be read.
+/// The file is unreadable or too large.
 pub fn read(file: &Path) -> Result<Vec<u8>, String> {
     let failed = |why: String| format!("docker_config {}: {why}", file.display());
     match std::fs::metadata(file) {

@@ -22,12 +22,12 @@ use crate::limits;
 use crate::retry::{Failure, Retries};
 use crate::sources::Sources;
 
-/// All kinds of manifests that are understood.
+/// The `Accept` header with all supported manifest types.
 const MANIFESTS: &str = "application/vnd.oci.image.index.v1+json, \
                          application/vnd.docker.distribution.manifest.list.v2+json, \
                          application/vnd.oci.image.manifest.v1+json, \
                          application/vnd.docker.distribution.manifest.v2+json";
-/// Any kind of thing.
+/// The `Accept` header for blobs.
 const ANYTHING: &str = "*/*";
 
 /// One repository of a registry, for one pull.

@@ -27,12 +27,12 @@ use crate::merged::Merged;
 use crate::whiteout::OPAQUE;
 use crate::{Images, attributes, limits, remove_tree};
 
-/// The path in the image of a renamed entry. Source: overlayfs, as the next.
+/// The overlayfs attribute with the original path of a renamed entry.
 const REDIRECT: &str = "trusted.overlay.redirect";
-/// Marks a file whose data is still in the image.
+/// The overlayfs attribute that marks a file whose data is still in the image.
 const METACOPY: &str = "trusted.overlay.metacopy";
 
-/// An entry that a rename cannot replace.
+/// An open entry, which a concurrent rename cannot replace.
 #[derive(Debug)]
 struct Opened {
     handle: File,
@@ -201,7 +201,7 @@ impl Directory {
     /// The disk space that a copy takes.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn bytes(&self) -> io::Result<u64> {
         let mut sum = 0;
         self.walk(|_, entry| {
@@ -217,7 +217,7 @@ impl Directory {
     /// Copies it into the empty directory `to`, which no task can reach.
     ///
     /// # Errors
-    /// The disk's, or the task was killed.
+    /// An IO error, or the task was killed.
     pub fn copy(&self, to: &Path, cancel: &Cancel) -> io::Result<()> {
         let (reserve, mut links) = (Reserve::of(to), BTreeMap::<u64, PathBuf>::new());
         self.walk(|path, entry| {
@@ -298,7 +298,7 @@ impl Images {
     /// The directory at `path` in a kept root, if its image has a `VOLUME` at, above or below that path.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn volume_directory(&self, kept: &KeptRoot, path: &str) -> io::Result<Option<Directory>> {
         let (mut directory, resolved) = self.resolve(kept, path)?;
         let Some(path) = resolved.filter(|_| kept.root.process.overlaps_volume(path)) else {
@@ -316,7 +316,7 @@ impl Images {
     /// Durably replaces the directory at `path` in an unmounted root with a copy of `volume`.
     ///
     /// # Errors
-    /// The disk's, or the task was killed. The directory is then incomplete.
+    /// An IO error, or the task was killed. The directory is then incomplete.
     pub fn replace_directory(
         &self,
         kept: &KeptRoot,

@@ -57,10 +57,10 @@ struct FirstLabel<'a> {
     health: Option<ImageHealth>,
 }
 
-/// What a kept root is to a carry-over.
+/// The role of a kept root in a carry-over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// It takes no part.
+    /// It is not part of a carry-over.
     None,
     /// It has the only copy of the data, so a full disk does not evict it.
     Source,
@@ -120,7 +120,7 @@ fn first_label(directory: &Path) -> Option<Vec<u8>> {
         .then_some(text)
 }
 
-/// The file goes first, so that a journal commits the directories with it.
+/// Syncs a new root. The file is synced first, so that a journal commits the directories with it.
 fn sync_new(directory: &Path) -> io::Result<()> {
     for name in [METADATA, CHANGES, FILES] {
         File::open(directory.join(name))?.sync_all()?;
@@ -190,7 +190,7 @@ impl KeptRoot {
     /// Changes its role durably.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn set_role(&self, role: Role) -> io::Result<()> {
         write(
             &self.directory,
@@ -201,10 +201,10 @@ impl KeptRoot {
         )
     }
 
-    /// Syncs what a container has written that started without a label.
+    /// Syncs the writes of a container that started without a label.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn sync(&self) -> io::Result<()> {
         Ok(rustix::fs::syncfs(File::open(&self.directory)?)?)
     }
@@ -268,7 +268,7 @@ impl Images {
     /// Keeps a root that no process has used yet.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn keep_new(&self, container: ContainerId, label: &Label) -> io::Result<()> {
         let directory = self.root_directory(container);
         let Some(root) = read_metadata(&directory).filter(|it| it.stacked > 0 && it.is_for(None))
@@ -292,7 +292,7 @@ impl Images {
     /// Keeps the root of a running container.
     ///
     /// # Errors
-    /// The disk's.
+    /// An IO error.
     pub fn keep_running(&self, container: ContainerId, label: &Label) -> io::Result<()> {
         // The container can change its files, so the agent does not walk them.
         rustix::fs::syncfs(File::open(self.root_directory(container))?)?;
@@ -328,7 +328,7 @@ impl Images {
     /// Makes an unused root that of `container`, in place of any that it has.
     ///
     /// # Errors
-    /// The disk's. The root is still kept.
+    /// An IO error. The root is still kept.
     pub fn resume(
         &self,
         kept: &KeptRoot,
@@ -357,7 +357,8 @@ impl Images {
         write(&own, label)
     }
 
-    /// Lets the root of a container end with its task, unless a carry-over needs it.
+    /// Removes the label of a container's root, so that it is deleted with its task, unless a
+    /// carry-over needs it.
     pub fn unkeep(&self, container: ContainerId) {
         if let Some(kept) = self
             .kept(container)

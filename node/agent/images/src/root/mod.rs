@@ -1,5 +1,6 @@
-//! The files of one task: the layers of its image, and what it changes of them, in a folder that only the agent's user
-//! can look into. The keeper has them seen as one, in the task's own namespace, so that nothing of it stays mounted.
+//! The root file system of a task: its image's layers and its writable layer, in a directory that
+//! only the agent's user can enter. The keeper mounts them in the task's own mount namespace, so no
+//! mount outlives the task.
 
 pub mod data;
 pub mod kept;
@@ -33,27 +34,28 @@ use crate::limits;
 use crate::remove::remove_tree;
 use crate::whiteout::OPAQUE;
 
-/// What is remembered of a task's image, as long as the task's files are there.
+/// The image metadata of a root file system, which is stored in its directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Root {
     /// Names of its layers, the lowest first.
     pub layers: Vec<String>,
-    /// What the image says of its process.
+    /// The process settings from the image's configuration.
     pub process: Process,
-    /// How many folders the keeper puts together: one more, with mount points; none if the layers are copied.
+    /// The number of lower directories that the keeper mounts: the layers, and one with mount
+    /// points. 0 if the layers are copied.
     pub stacked: u32,
 }
 
-/// The file that has it.
+/// The file that holds the [`Root`].
 pub(crate) const METADATA: &str = "image.json";
-/// The folder with what a task changed.
+/// The writable layer: the upper directory of overlayfs.
 const CHANGES: &str = "changes";
-/// The one that the kernel needs beside it.
+/// The work directory of overlayfs.
 const WORK: &str = "work";
-/// The folder in which all is seen as one.
+/// The mount point of the merged view, or the copy of the layers.
 const FILES: &str = "root";
 
-/// Folders that each task has, most of them for what is mounted there; from the outside in.
+/// The directories that every task has, mostly as mount points. Parents precede their children.
 const MOUNT_POINTS: [&str; 8] = [
     "dev",
     "etc",
@@ -64,20 +66,20 @@ const MOUNT_POINTS: [&str; 8] = [
     "sys",
     "tmp",
 ];
-/// The same of files. Each is there if the machine has it.
+/// The mount points for files. Each is created only if the host has that file.
 const MOUNTED_FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
-/// The folder for the files of a task, of an agent with this folder.
+/// The directory of a container's root file system, under the image store `home`.
 pub fn directory(home: &Path, container: ContainerId) -> PathBuf {
     home.join("roots").join(container.to_string())
 }
 
-/// Where the changes are that a task made to its image.
+/// The path of a container's writable layer.
 pub fn changes(home: &Path, container: ContainerId) -> PathBuf {
     directory(home, container).join(CHANGES)
 }
 
-/// What is known of a task's files; nothing if there are none.
+/// The metadata of a container's root file system. `None` if it has none.
 pub fn known(home: &Path, container: ContainerId) -> Option<Root> {
     read_metadata(&directory(home, container))
 }
@@ -86,11 +88,12 @@ fn read_metadata(own: &Path) -> Option<Root> {
     serde_json::from_slice(&fs::read(own.join(METADATA)).ok()?).ok()
 }
 
-/// Has the files of a task ready, whose image has these layers; `first` owns what the image's root does. Whether the
-/// kernel stacks layers here is found out once; where it does, a folder that another task left will do.
+/// Creates a container's root file system from the layers in `root`. The host uid `first` owns the
+/// files of the container's root user. Support for overlayfs is probed once. With it, the directory
+/// of a stopped task can be reused.
 ///
 /// # Errors
-/// The disk's, or a copy of the layers would be too much.
+/// An IO error, or a copy of the layers exceeds the allowance.
 pub fn make(
     home: &Path,
     container: ContainerId,
@@ -111,7 +114,7 @@ pub fn make(
         return Ok(root);
     }
     DirBuilder::new().recursive(true).mode(0o700).create(&own)?;
-    // Before anything uses them: whoever removes layers reads it.
+    // Write this before the layers are used, because pruning reads it.
     fs::write(own.join(METADATA), serde_json::to_vec(&root)?)?;
     let make = |name: &str| make_directory(&own.join(name), first);
     make(FILES)?;
@@ -133,12 +136,15 @@ fn make_directory(path: &Path, first: Option<u32>) -> io::Result<()> {
     first.map_or(Ok(()), |_| chown(path, first, first))
 }
 
-/// Makes the folder of an ended task as good as new, and says for which image; nothing if it cannot be. Its task could
-/// reach nothing of it but the two folders that are replaced here, and whatever is left of that task has the old ones.
+/// Resets the directory of a stopped task for reuse, and returns its metadata. `None` if it cannot
+/// be reused.
+///
+/// The task could reach only the two directories that are replaced here, and its remaining
+/// processes hold only the old ones.
 pub fn renew(own: &Path) -> Option<Root> {
     let root =
         read_metadata(own).filter(|root| root.stacked > 0 && !own.join(KEPT_ROOT).exists())?;
-    // The last that was made of it: one that was never whole has none.
+    // `WORK` is created last, so an incomplete root lacks it.
     fs::metadata(own.join(WORK)).ok()?;
     let owner = fs::metadata(own.join(FILES)).ok()?.uid();
     for name in [CHANGES, WORK] {
@@ -149,21 +155,24 @@ pub fn renew(own: &Path) -> Option<Root> {
     Some(root)
 }
 
-/// Takes the folder of a task out of the way, so that nobody else removes or renews it meanwhile; says where it is.
+/// Moves a task's directory to a temporary path, so that no other thread removes or resets it.
+/// Returns that path, or `own` if it was not moved.
 pub fn set_aside(own: &Path, store: &Layers) -> PathBuf {
     let aside = own.exists().then(|| store.temporary_path());
     let aside = aside.filter(|aside| touch_and_rename(own, aside).is_ok());
     aside.unwrap_or_else(|| own.to_owned())
 }
 
-/// Gives a folder another name. It is young then, so that nobody who tidies up there takes it.
+/// Renames a directory. Its modification time is updated first, so that cleanup does not consider
+/// it abandoned.
 fn touch_and_rename(old: &Path, new: &Path) -> io::Result<()> {
     File::open(old)?.set_modified(SystemTime::now())?;
     fs::rename(old, new)
 }
 
-/// A folder with the mount points that an image may lack, to be seen below its layers; made once for all tasks with this
-/// root. The keeper makes what is missing, which takes longer than to mount something there.
+/// The lowest layer, with the mount points that an image may lack. It is created once for each uid
+/// mapping. Without it the keeper would create them for each task, which is slower than the mounts
+/// themselves.
 fn mount_points(home: &Path, store: &Layers, first: Option<u32>) -> io::Result<PathBuf> {
     let place = home.join("mounts").join(first.unwrap_or(0).to_string());
     if place.is_dir() {
@@ -186,14 +195,15 @@ fn mount_points(home: &Path, store: &Layers, first: Option<u32>) -> io::Result<P
     shoal_durable::sync_tree(&new)?;
     fs::create_dir_all(home.join("mounts"))?;
     match fs::rename(&new, &place) {
-        // Another task was as quick.
+        // Another launch created it first.
         Err(_) if place.is_dir() => remove_tree(&new)?,
         moved => moved?,
     }
     Ok(place)
 }
 
-/// Removes the files of tasks that are not known, and have not just been made; says how many are gone.
+/// Removes the root file systems of unknown containers, except recent and kept ones. Returns their
+/// number.
 pub fn sweep(home: &Path, store: &Layers, known: &BTreeSet<ContainerId>) -> usize {
     let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
     let roots = home.join("roots");
@@ -226,7 +236,7 @@ pub fn used(home: &Path) -> BTreeSet<String> {
     all.flat_map(|root| root.layers).collect()
 }
 
-/// Whether the kernel stacks folders of this disk, with changes on top. It is tried out, and nothing is mounted.
+/// Probes whether overlayfs with a writable layer works on this disk. It mounts nothing.
 fn supports_overlay(home: &Path) -> bool {
     let tried = |is_volatile: bool| -> io::Result<()> {
         let trial = home.join("trial");
@@ -234,7 +244,7 @@ fn supports_overlay(home: &Path) -> bool {
         for name in ["lower", "upper", "work"] {
             fs::create_dir_all(trial.join(name))?;
         }
-        // The kernel takes short paths only.
+        // The kernel limits the length of these options, so use paths through a descriptor.
         let directory = File::open(&trial)?;
         let path = |name: &str| format!("/proc/self/fd/{}/{name}", directory.as_raw_fd());
         let system = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
@@ -245,7 +255,8 @@ fn supports_overlay(home: &Path) -> bool {
         ] {
             rustix::mount::fsconfig_set_string(&system, option, path(name))?;
         }
-        // As the keeper does it; and without that the whole disk would be synced here.
+        // The keeper also mounts with `volatile`. Without it, the probe would sync the whole file
+        // system.
         if is_volatile {
             rustix::mount::fsconfig_set_flag(&system, "volatile")?;
         }
@@ -270,10 +281,10 @@ impl Root {
         self.layers.iter().all(|it| first_of(it) == first)
     }
 
-    /// Who its process is by the image; nobody in particular if that is root, or is not said.
+    /// The user that the image runs as. `None` if that is root or is not set.
     ///
     /// # Errors
-    /// For people: the image has no such user.
+    /// The image has no such user.
     pub fn owner(&self, store: &Layers) -> Result<Option<Owner>, String> {
         let user = self.process.user.as_deref().unwrap_or_default();
         if matches!(user, "" | "root" | "0" | "0:0") {
@@ -295,7 +306,7 @@ impl Root {
         find_home(uid, &self.text(store, "passwd")).to_owned()
     }
 
-    /// A file below `/etc`, as the layers show it together; empty if there is none.
+    /// Reads a file in `/etc` from the merged layers. Empty if it does not exist.
     fn text(&self, store: &Layers, name: &str) -> String {
         for layer in self.layers.iter().rev() {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -310,10 +321,10 @@ impl Root {
     }
 }
 
-/// What one layer says of a file.
+/// The result of looking up a file in one layer.
 enum Lookup {
     Text(String),
-    /// Nothing below counts.
+    /// This layer hides the file in all lower layers.
     Hidden,
     Absent,
 }
@@ -350,7 +361,7 @@ fn look_up(layer: &OwnedFd, name: &str) -> Lookup {
                 rustix::fs::statat(layer, "etc", AtFlags::SYMLINK_NOFOLLOW),
             ) {
                 (Ok(_), _) => Lookup::Hidden,
-                // It is no folder here, so that no layer below shows what it has in one.
+                // `etc` is not a directory in this layer, so it hides the lower layers' `etc`.
                 (Err(_), Ok(etc))
                     if FileType::from_raw_mode(etc.st_mode) != FileType::Directory =>
                 {

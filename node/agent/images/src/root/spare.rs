@@ -1,7 +1,7 @@
-//! Folders that ended tasks had for their files, kept for the next ones with the same image: to make one takes the disk
-//! longer than to write a launch down.
+//! Keeps the root directories of stopped tasks for later tasks with the same image. Creating one
+//! takes longer than persisting a launch.
 //!
-//! What lives here: which there are, and for how long. What deliberately does not: what is in them; `root` knows that.
+//! This module tracks the directories and their expiry. `root` manages their content.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,8 @@ use std::time::Instant;
 use crate::limits;
 use crate::root::Root;
 
-/// All of them. Nothing is written down: those of an earlier life go with all else that it had begun.
+/// The pool of reusable roots. It is not persisted: after an agent restart, they are removed with
+/// the other temporary files.
 #[derive(Debug, Default)]
 pub struct Spare(Mutex<Vec<Kept>>);
 
@@ -26,7 +27,7 @@ impl Spare {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps one; gives back the oldest if there are too many then.
+    /// Adds a directory. If the pool is then over its limit, evicts and returns the oldest.
     pub fn keep(&self, root: Root, directory: PathBuf, now: Instant) -> Option<PathBuf> {
         let until = now + limits::SPARE_ROOT_TTL;
         let mut all = self.all();
@@ -38,7 +39,7 @@ impl Spare {
         (all.len() > limits::SPARE_ROOTS).then(|| all.remove(0).directory)
     }
 
-    /// The newest one for this image, which nobody else gets.
+    /// Takes the newest directory for this image out of the pool.
     pub fn take(&self, root: &Root, now: Instant) -> Option<PathBuf> {
         let mut all = self.all();
         let fits = |kept: &Kept| kept.root == *root && now < kept.until;
@@ -46,7 +47,7 @@ impl Spare {
         Some(all.remove(at).directory)
     }
 
-    /// Gives back those that nobody took in time.
+    /// Takes the expired directories out of the pool.
     pub fn stale(&self, now: Instant) -> Vec<PathBuf> {
         let mut all = self.all();
         let stale = all.extract_if(.., |kept| kept.until <= now);
