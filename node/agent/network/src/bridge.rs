@@ -1,7 +1,8 @@
-//! The agent's own network: a bridge with private addresses, and ports of the machine that lead there.
+//! The agent's bridge network: a bridge with private addresses, and host ports that are mapped to
+//! it.
 //!
-//! Tasks reach each other and, by the machine's address, everything else. Others reach them by the ports only. Several
-//! agents on one machine have a bridge each.
+//! Tasks reach each other directly, and other hosts through NAT. Other hosts reach them only
+//! through mapped ports. Each agent on a machine has its own bridge.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -23,23 +24,25 @@ use super::tools::run;
 use crate::settings::Subnet;
 use crate::{limits, space};
 
-/// One bridge, as it is known on disk.
+/// The persisted state of one bridge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bridge {
-    /// The kernel's name for it, which the firewall's table has, too.
+    /// The interface name, which is also the name of its nftables table.
     pub device: String,
-    /// By which it is told from one of another agent that has the name by now.
+    /// Its MAC address, which distinguishes it from another agent's bridge that has reused the
+    /// name.
     pub hardware: String,
-    /// Its own address, which is the way out for the tasks.
+    /// Its own address, which is the default gateway of the tasks.
     pub gateway: Ipv4Addr,
-    /// How many bits of all addresses are the same.
+    /// The prefix length of its subnet.
     pub prefix: u8,
-    /// Whether another firewall was told to let its packets through.
+    /// Whether it has iptables rules, which must be removed with it.
     opens: bool,
     /// Whether a task uses the gateway as its name server.
     #[serde(default)]
     pub forwards_dns: bool,
-    /// The place of the address that was given last: one that was free a moment ago may still be spoken to.
+    /// The offset of the last assigned address. Assignment continues after it, because peers may
+    /// still send to a recently released address.
     last: u32,
     /// The state of iptables in which its rules were last found in place.
     #[serde(skip)]
@@ -48,14 +51,16 @@ pub struct Bridge {
 
 /// The routes of the calling thread's namespace.
 pub const ROUTES_FILE: &str = "/proc/thread-self/net/route";
-/// Whoever holds it looks for room for a bridge. Nobody but root can open it, and so lock it.
+/// The lock file that serializes the choice of a bridge's subnet and name. Only root can open and
+/// lock it.
 const TURN: &str = "/run/shoal-bridges.lock";
 
 impl Bridge {
-    /// Makes one whose addresses are part of a subnet, and lead nowhere else; `note` writes it down before it is there.
+    /// Creates a bridge in a part of `pool` that no route overlaps. `note` persists it before the
+    /// device exists.
     ///
     /// # Errors
-    /// For people.
+    /// No subnet or name is free, `note` fails, or the kernel refuses.
     pub fn make(
         pool: Subnet,
         hardware: &str,
@@ -65,7 +70,7 @@ impl Bridge {
         let turn = turn.create(true).truncate(false).write(true).mode(0o600);
         let turn = turn.open(TURN);
         let turn = turn.map_err(|error| format!("cannot open {TURN}: {error}"))?;
-        // Another agent of this machine may be looking for its own.
+        // Another agent on this machine may be choosing a subnet too.
         rustix::fs::flock(&turn, FlockOperation::LockExclusive)
             .map_err(|error| format!("cannot lock {TURN}: {error}"))?;
         let routes = fs::read_to_string(ROUTES_FILE).unwrap_or_default();
@@ -223,16 +228,16 @@ impl Bridge {
         Ok(!changes.is_empty())
     }
 
-    /// Whether it is there, and not one of somebody else.
+    /// Whether the device exists and belongs to this agent.
     pub fn is_there(&self) -> bool {
         link(&self.device).is_some_and(|it| it.hardware == self.hardware_bytes())
     }
 
-    /// Removes it with all that leads to it, as far as it is there.
+    /// Removes the device and its firewall rules, if they exist.
     pub fn remove(&self) {
         let (device, is_there) = (&self.device, self.is_there());
         if !is_there && is_device(device) {
-            // Of another agent.
+            // The device belongs to another agent.
             return;
         }
         let mut done = vec![run("nft", &["-f", "-"], &cleared(device)).map(drop)];
@@ -247,12 +252,12 @@ impl Bridge {
         }
     }
 
-    /// The addresses of the bridge.
+    /// The subnet of the bridge.
     pub fn subnet(&self) -> Subnet {
         Subnet::around(self.gateway, self.prefix)
     }
 
-    /// An address that nobody has.
+    /// Assigns the next address that is not in `taken`.
     pub fn give(&mut self, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
         let (subnet, count) = (self.subnet(), 1_u32 << (32 - self.prefix));
         let places = (1..=count).map(|step| (self.last + step) % count);
@@ -264,10 +269,10 @@ impl Bridge {
         })
     }
 
-    /// Puts a namespace into it, with this address; `is_way_out` if the namespace has no other.
+    /// Connects a namespace to the bridge with this address. `is_way_out` adds a default route.
     ///
     /// # Errors
-    /// For people.
+    /// The namespace is missing, or the kernel refuses.
     pub fn join(
         &self,
         space: &str,
@@ -293,7 +298,7 @@ impl Bridge {
         })
     }
 
-    /// All that the firewall has to do, in one piece: whatever it had of this before is gone with it.
+    /// An `nft` script that atomically replaces the bridge's whole table.
     pub fn rules(&self, ports: &[(PortMapping, Ipv4Addr)], dns: Option<&Forwarder>) -> String {
         let (device, gateway, subnet) = (&self.device, self.gateway, self.subnet());
         let mut rules = cleared(device);
@@ -345,10 +350,10 @@ impl Bridge {
     }
 }
 
-/// Whether no program of the machine listens on these ports, which would hear nothing any more.
+/// Checks that no host process listens on these ports, because the mappings would take its traffic.
 ///
 /// # Errors
-/// For people: which port is taken.
+/// The message names the port that is in use.
 pub fn check_free(ports: &[PortMapping]) -> Result<(), String> {
     for port in ports {
         let place = (Ipv4Addr::UNSPECIFIED, port.host);
@@ -367,7 +372,8 @@ pub fn check_free(ports: &[PortMapping]) -> Result<(), String> {
     Ok(())
 }
 
-/// Takes away what the firewall has of a bridge, which has to be there for that.
+/// An `nft` script that deletes a bridge's table. It adds the table first, because deleting a
+/// missing one fails.
 fn cleared(device: &str) -> String {
     format!("add table ip {device}\ndelete table ip {device}\n")
 }
@@ -390,8 +396,8 @@ fn link(name: &str) -> Option<Link> {
     Netlink::open().ok()?.link(name).ok()
 }
 
-/// The columns of a route: its device, its destination and its mask. Source: `/proc/net/route`, whose numbers are in
-/// the order of the machine.
+/// Parses the device, the destination and the mask of a route. Source: `/proc/net/route`, whose
+/// numbers are in host byte order.
 fn route(line: &str) -> Option<(&str, u32, u32)> {
     let columns: Vec<&str> = line.split_whitespace().collect();
     let number = |at: usize| {
@@ -402,7 +408,8 @@ fn route(line: &str) -> Option<(&str, u32, u32)> {
     Some((device, number(1)?, number(7)?))
 }
 
-/// Where the routes of a machine lead that are not for everything. Some tunnels have that in halves.
+/// The destinations of the host's routes, except default routes. Prefixes below /8 count as default
+/// routes, because some VPNs split theirs into halves.
 pub fn subnets(routes: &str) -> Vec<Subnet> {
     let routes = routes.lines().filter_map(route);
     let routes = routes.filter(|(_, _, mask)| mask.count_ones() >= 8);
@@ -426,7 +433,7 @@ fn is_bridged(routes: &str, address: Ipv4Addr) -> bool {
     routes.any(|(device, to, mask)| device.starts_with("shoal") && address.to_bits() & mask == to)
 }
 
-/// The device by which everything else is reached.
+/// The device of the default route.
 pub fn way_out(routes: &str) -> Option<String> {
     let mut routes = routes.lines().filter_map(route);
     let found = routes.find(|(_, _, mask)| *mask == 0);
@@ -482,7 +489,7 @@ mod tests {
         let free = Ipv4Addr::new(10, 0, 0, 3);
         taken.remove(&free);
         assert_eq!(bridge.give(&taken), Some(free));
-        // What comes next goes before what was free first.
+        // Assignment continues upwards before it reuses a lower address.
         let (low, high) = (Ipv4Addr::new(10, 0, 0, 2), Ipv4Addr::new(10, 0, 0, 5));
         taken.remove(&low);
         taken.remove(&high);

@@ -1,7 +1,8 @@
-//! Lets the bridge's traffic through an iptables firewall that drops by default, as Docker's and ufw's do.
+//! Lets the bridge's traffic through an iptables firewall that drops by default, as Docker's and
+//! ufw's do.
 //!
-//! The agent's nftables table cannot do that: a packet must be accepted by every table that sees it. The rules stand
-//! after the administrator's explicit denials, and before the default.
+//! The agent's nftables table cannot do that: a packet must be accepted by every table that sees
+//! it. The rules are inserted after the administrator's explicit denials, and before the default.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -141,8 +142,8 @@ impl Stamp {
     }
 }
 
-/// What puts the rules of a bridge in place, in order. `forwards_dns` adds those for the DNS forwarder.
-/// `verified` remembers a state that needs no change.
+/// The changes that put the rules of a bridge in place, in order. `forwards_dns` adds those for the
+/// DNS forwarder. `verified` remembers a state that needs no change.
 pub fn changes(device: &str, forwards_dns: bool, verified: &mut Option<Stamp>) -> Vec<Change> {
     let stamp = Stamp::read(forwards_dns);
     if stamp.is_some() && stamp == *verified {

@@ -1,4 +1,4 @@
-//! The record of one network namespace, and what a task in it is started with.
+//! The record of one network namespace, and the network settings for a task in it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use crate::plugins::{self, Plan};
 use crate::resolver::{ResolvConf, UPSTREAM_FILE};
 use crate::space;
 
-/// The beginning of the name of a router's namespace.
+/// The name prefix of a router's namespace.
 pub const ROUTER_PREFIX: &str = "shoal-router-";
 
 /// The networks of a task, or of the tasks of one executor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Lease {
     pub container: ContainerId,
-    /// Those that are in it and have not ended.
+    /// The tasks that use the namespace and have not stopped.
     pub tasks: Vec<TaskKey>,
     /// The name of the namespace.
     pub space: String,
     /// For the router, its address and the prefix length of the private range.
     pub hostname: String,
-    /// In the order of the task's networks, each written down before it is made.
+    /// In the order of the task's networks. Each is persisted before it is created.
     pub parts: Vec<Part>,
-    /// Whether all of it was made.
+    /// Whether all parts were created.
     pub is_whole: bool,
 }
 
@@ -42,7 +42,7 @@ pub enum Part {
         address: Ipv4Addr,
         ports: Vec<PortMapping>,
     },
-    /// Made by plugins, with what came of it.
+    /// A CNI network, with the result of its plugins.
     Plugins {
         plan: Box<Plan>,
         interface: String,
@@ -52,7 +52,7 @@ pub enum Part {
     Private(Member),
 }
 
-/// A task's place on its private networks.
+/// A task's membership in its private networks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub address: Ipv4Addr,
@@ -82,12 +82,12 @@ pub struct Resolution {
     pub namespace: String,
 }
 
-/// What a task is started with.
+/// The network settings with which a task starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// For the keeper.
+    /// The namespace and the hostname, for the keeper.
     pub network: OwnNetwork,
-    /// What it finds in the place of the machine's.
+    /// The files that are mounted over the host's name resolution files.
     pub files: Vec<NameFile>,
 }
 

@@ -1,13 +1,14 @@
-//! Networks of tasks' own: made before a task starts, known after the agent's restart, and gone with the task.
+//! Task networks. They are created before a task starts, recovered after an agent restart, and
+//! removed with the task.
 //!
-//! A task's networks are in a namespace of the kernel that the agent makes and its keeper's child enters. What was made
-//! is a *lease* on disk, written before it is made, so that all of it is found again by whoever has to remove it: a
-//! later life of the agent, or that of a machine that was switched off. Tasks of one executor share a lease.
+//! A task's networks are in a network namespace that the agent creates and the keeper's child
+//! enters. A *lease* on disk records each part before it is created, so that cleanup finds all of
+//! them, even after an agent restart or a reboot. The tasks of one executor share a lease.
 //!
-//! A reboot removes namespaces, links and rules, so a lease is synced only if a plugin needs it afterwards. The
-//! agent's checkpoint restores private addresses.
+//! A reboot removes namespaces, links and rules, so a lease is synced only if a plugin needs it
+//! afterwards. The agent's checkpoint restores private addresses.
 //!
-//! What deliberately does not live here: who may have which ports, which is the ledger's to say.
+//! The ledger, not this crate, allocates host ports.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -60,26 +61,26 @@ pub use names::NameFile;
 pub use resolver::{HOST_FILE as RESOLV_CONF, ResolvConf, UPSTREAM_FILE, with_dns_settings};
 pub use tools::{finish_within, missing, path as search_path};
 
-/// All that an agent made.
+/// The task networks of one agent.
 #[derive(Debug)]
 pub struct Networks {
     leases: Leases,
     router: Router,
     told: Networking,
-    /// The address of the bridge's device, which tells it from those of others.
+    /// The MAC address of the bridge, which distinguishes it from those of other agents.
     hardware: String,
-    /// Whoever makes or removes a lease has its turn.
+    /// One lock per container, held while its lease is created or removed.
     turns: Mutex<BTreeMap<ContainerId, Arc<Mutex<()>>>>,
-    /// Held by whoever sweeps.
+    /// Held during a sweep.
     sweep: Mutex<()>,
 }
 
-/// What was made, in memory and on disk. A folder that is not there has none.
+/// All leases, in memory and on disk. A missing directory means that there are none.
 #[derive(Debug)]
 struct Leases {
     folder: PathBuf,
     all: Mutex<BTreeMap<ContainerId, Lease>>,
-    /// There while a task is in it.
+    /// Present while a task uses the bridge.
     bridge: Mutex<Option<Bridge>>,
     /// Locked after `bridge`.
     firewall: Mutex<Firewall>,
@@ -94,10 +95,10 @@ struct Leases {
 const BRIDGE: &str = "bridge.json";
 
 impl Networks {
-    /// What the agent with this folder made in its earlier lives.
+    /// Recovers the networks that are recorded in the agent's data directory.
     ///
     /// # Errors
-    /// The disk's.
+    /// The directory of leases cannot be read.
     pub fn of(data: &Path, node: NodeId, told: Networking) -> io::Result<Networks> {
         let [.., a, b, c, d, e] = (node.0 ^ node.0 >> 64).to_be_bytes();
         let leases = Leases::read(&folder(data))?;
@@ -106,7 +107,7 @@ impl Networks {
             router: Router::new(node, &leases),
             leases,
             told,
-            // An address that somebody chose, of one device.
+            // The first byte marks a locally administered unicast address.
             hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}"),
             turns: Mutex::default(),
             sweep: Mutex::default(),
@@ -122,10 +123,11 @@ impl Networks {
         }
     }
 
-    /// Makes the networks that a task asks for, or finds them made; nothing if that of its machine will do.
+    /// Creates the networks that a task requests, or reuses existing ones. `None` if the task uses
+    /// the host network.
     ///
     /// # Errors
-    /// For people: which cannot be had, and why. Nothing is left of any.
+    /// The message names the network and the cause. Partly created networks are removed.
     pub fn attach(&self, task: &Assignment) -> Result<Option<Place>, String> {
         if !task.needs_network_namespace() {
             return Ok(None);
@@ -145,7 +147,7 @@ impl Networks {
                 }
                 return Ok(Some(lease.place(self.leases.forwarder())));
             }
-            // It was being made when the agent was killed, or the machine started anew.
+            // The agent was killed during its creation, or the machine has rebooted.
             self.leases.remove(&lease)?;
         }
         // The containers of a pod share the lease, and each sets its own hostname.
@@ -175,7 +177,7 @@ impl Networks {
         space::make(&lease.space)?;
         let mut wanted = task.spec.networks();
         if let Some(private) = task.spec.private_networks() {
-            // The router takes the place of the bridge.
+            // The router replaces the bridge.
             self.router.attach(self, lease, task, private)?;
             wanted = &[];
         }
@@ -228,7 +230,7 @@ impl Networks {
                     ports: network.ports.clone(),
                 });
             }
-            // Before anybody else looks for an address.
+            // Record the address under the bridge's lock, so that no other task gets it.
             self.leases.take_over(&network.ports);
             self.leases.keep(lease)?;
             (bridge.clone(), address)
@@ -271,8 +273,8 @@ impl Networks {
         self.leases.keep(lease)
     }
 
-    /// What a running task with a network of its own would be started with now. Starts the bridge's DNS forwarder if
-    /// the host's current name servers need it.
+    /// The current network settings of a running task that has its own namespace. Starts the
+    /// bridge's DNS forwarder if the host's current name servers need it.
     ///
     /// # Errors
     /// The forwarder cannot start.
@@ -288,7 +290,7 @@ impl Networks {
         Ok(lease.map(|lease| lease.place(self.leases.forwarder())))
     }
 
-    /// Where a task is found; nothing if it is in the network of its machine.
+    /// The networks and addresses of a task. Empty if it uses the host network.
     pub fn joined(&self, task: &TaskKey) -> Vec<Joined> {
         let lease = self.leases.of_task(task).filter(|lease| lease.is_whole);
         lease.map_or_else(Vec::new, |lease| lease.joined())
@@ -299,12 +301,13 @@ impl Networks {
         self.leases.of_task(task).map(|lease| lease.hostname)
     }
 
-    /// Whether something was made for a task.
+    /// Whether a task has a lease.
     pub fn has(&self, task: &TaskKey) -> bool {
         self.leases.of_task(task).is_some()
     }
 
-    /// A task has ended, or never began: what was made for it alone is removed.
+    /// Releases the networks of a task that has stopped or never started. They are removed unless
+    /// another task shares them.
     pub fn leave(&self, task: &TaskKey) {
         let Some(Lease { container, .. }) = self.leases.of_task(task) else {
             self.forget_turns();
@@ -327,7 +330,7 @@ impl Networks {
         self.forget_turns();
     }
 
-    /// The tasks that have networks and are not among these.
+    /// The tasks that have networks and are not in `living`.
     pub fn others(&self, living: &BTreeSet<&TaskKey>) -> Vec<TaskKey> {
         let all = lock(&self.leases.all);
         let tasks = all.values().flat_map(|lease| &lease.tasks);
@@ -337,10 +340,10 @@ impl Networks {
             .collect()
     }
 
-    /// Removes what is left of tasks that are over.
+    /// Removes the networks of the tasks in `over`, and retries failed removals.
     pub fn sweep(&self, over: &[TaskKey]) {
         let _turn = match self.sweep.try_lock() {
-            // A plugin that hangs takes its time for each of many. What is left is swept the next time.
+            // A hanging plugin can make a sweep slow. The next sweep handles these tasks.
             Err(TryLockError::WouldBlock) => return,
             turn => turn,
         };
@@ -348,7 +351,7 @@ impl Networks {
         for container in self.leases.abandoned() {
             let turn = self.turn(container);
             let _held = lock(&turn);
-            // Somebody else may have removed it meanwhile.
+            // Another thread may have removed it meanwhile.
             let left = self.leases.get(container);
             let Some(lease) = left.filter(|lease| lease.tasks.is_empty()) else {
                 continue;
@@ -363,7 +366,7 @@ impl Networks {
         Arc::clone(lock(&self.turns).entry(container).or_default())
     }
 
-    /// Those that nobody has, of containers that have nothing.
+    /// Drops the unused locks of containers that have no lease.
     fn forget_turns(&self) {
         let mut turns = lock(&self.turns);
         turns.retain(|container, turn| {
@@ -405,7 +408,8 @@ pub async fn watch_firewall(networks: Weak<Networks>) {
     }
 }
 
-/// Removes all networks that an agent with this folder made. It does not run, and neither do its tasks.
+/// Removes all networks that are recorded in a data directory. Neither its agent nor its tasks may
+/// be running.
 pub fn clean_up(data: &Path) {
     let leases = match Leases::read(&folder(data)) {
         Ok(leases) => leases,
@@ -479,7 +483,8 @@ impl Leases {
             changed: Notify::new(),
         };
         *lock(&leases.bridge) = leases.recover_bridge().unwrap_or_default();
-        // The agent may have been killed between the last task's end and that of the bridge.
+        // The agent may have been killed after the last task stopped, but before it removed the
+        // bridge.
         leases.settle();
         Ok(leases)
     }
@@ -491,12 +496,13 @@ impl Leases {
     fn of_task(&self, task: &TaskKey) -> Option<Lease> {
         let all = lock(&self.all);
         let mut leases = all.values();
-        // Numbers are compared sooner than names, and this is asked of each task that starts or ends.
+        // Compare the cheap launch number first, because this runs for each task that starts or
+        // stops.
         let is_it = |other: &TaskKey| other.launch == task.launch && other == task;
         leases.find(|lease| lease.tasks.iter().any(is_it)).cloned()
     }
 
-    /// Those that could not be removed when their last task ended.
+    /// The leases whose removal failed when their last task stopped.
     fn abandoned(&self) -> Vec<ContainerId> {
         let all = lock(&self.all);
         let left = all
@@ -505,7 +511,8 @@ impl Leases {
         left.map(|lease| lease.container).collect()
     }
 
-    /// Writes a lease down, and knows it from then on. A plugin may hold an address beyond a reboot.
+    /// Stores a lease. It is synced only if it has a CNI network, whose plugin may hold an address
+    /// across a reboot.
     fn keep(&self, lease: &Lease) -> Result<(), String> {
         match lease
             .parts
@@ -550,7 +557,8 @@ impl Leases {
         members.collect()
     }
 
-    /// Whoever had these ports of the machine has ended, though his network may not be removed so far.
+    /// Removes these host ports from all leases. Their previous task has stopped, but its network
+    /// may still exist.
     fn take_over(&self, ports: &[PortMapping]) {
         let outside: BTreeSet<(u16, Transport)> = ports
             .iter()
@@ -565,7 +573,7 @@ impl Leases {
         }
     }
 
-    /// Has the ports of the machine lead to tasks, if there is a bridge.
+    /// Updates the port mappings in the firewall, if there is a bridge.
     fn lead(&self) -> Result<(), String> {
         let bridge = lock(&self.bridge);
         bridge
@@ -637,7 +645,7 @@ impl Leases {
     }
 
     fn reconcile(&self, bridge: &Bridge) -> Result<(), String> {
-        // After a crash one may be known of two tasks for a moment, of which one has ended.
+        // After a crash, a stopped task and its successor can briefly have the same host port.
         let mut ports = BTreeMap::new();
         let all = lock(&self.all);
         let router = all.values().find(|lease| lease.is_router());
@@ -664,7 +672,7 @@ impl Leases {
         lock(&self.firewall).reconcile(bridge, &ports)
     }
 
-    /// Removes a lease with all that it is of.
+    /// Removes a lease with its networks and its namespace.
     fn remove(&self, lease: &Lease) -> Result<(), String> {
         let (container, space) = (lease.container.to_string(), space::path(&lease.space));
         let mut outcome = Ok(());
@@ -684,7 +692,7 @@ impl Leases {
             }
         }
         if let Err(why) = outcome {
-            // As long as it is known, it is tried again, and nobody is in it.
+            // Keep the lease without tasks, so that a sweep retries the removal.
             let left = Lease {
                 tasks: Vec::new(),
                 is_whole: false,
@@ -708,7 +716,7 @@ impl Leases {
         }
     }
 
-    /// The bridge goes with its last task, and ports lead to those only that are there.
+    /// Removes the bridge if no task uses it. Otherwise updates its port mappings.
     fn settle(&self) {
         let mut held = lock(&self.bridge);
         if self.addresses().is_empty() {

@@ -73,7 +73,8 @@ pub const SILENT_CHECKS: u32 = 5;
 pub const SILENT_PROBES: usize = 128;
 /// Checks of the router from the probe of one idle tunnel to that of the next. Ours.
 pub const IDLE_TUNNEL_CHECKS: u64 = 3;
-/// Consecutive checks in which a peer answers no probe and sends nothing. Then its tasks count as gone. Ours.
+/// Consecutive checks in which a peer answers no probe and sends nothing. Then its tasks count as
+/// unreachable. Ours.
 pub const PEER_MISSES: u32 = 4;
 /// Checks from one listing of the router's open flows to the next. Ours: a listing takes milliseconds of CPU time.
 pub const FLOW_CHECKS: u64 = 2;
@@ -85,7 +86,8 @@ pub const ABSENT_PEER_CHECKS: u64 = 10;
 pub const PEER_PROBES: usize = 128;
 /// How long the router remembers that a port was tried, and that it accepted. Ours.
 pub const HANDSHAKE_MEMORY: Duration = Duration::from_secs(30);
-/// Ports of an agent's tasks that it remembers so. More: their connections are not judged. Ours.
+/// Ports of an agent's tasks that the router remembers in this way. More: their connections are not
+/// evaluated. Ours.
 pub const HANDSHAKE_PORTS: usize = 4096;
 /// How far two readings of one handshake's time can differ. Ours.
 pub const HANDSHAKE_SLACK: Duration = Duration::from_millis(500);

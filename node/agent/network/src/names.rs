@@ -1,22 +1,23 @@
-//! What a task in a network of its own finds where programs look for names: `hosts`, `hostname` and `resolv.conf`.
+//! Generates `hosts`, `hostname` and `resolv.conf` for a task with its own network namespace.
 //!
-//! They are in its sandbox, and are seen in the place of the machine's.
+//! The files are stored in its sandbox, and mounted over the host's.
 
 use std::fs;
 use std::net::IpAddr;
 
 use super::resolver::UPSTREAM_FILE;
 
-/// A file of names: where programs look for it, and what is in it.
+/// A name resolution file for a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameFile {
-    /// Absolute.
+    /// The absolute path at which the task sees it.
     pub path: &'static str,
-    /// All of it.
+    /// Its content.
     pub text: String,
 }
 
-/// Those of a task of this name with these addresses, which has a resolver of its own or the machine's.
+/// The files for a task with this hostname and these addresses. Without `resolver`, `resolv.conf`
+/// is derived from the host's.
 pub fn files(
     hostname: &str,
     aliases: &[String],
@@ -50,11 +51,12 @@ pub fn files(
     ]
 }
 
-/// The first of these texts that names a server which is not on the machine itself, without those that are.
+/// The first of these `resolv.conf` files that has a non-loopback server, without its loopback
+/// servers.
 fn reachable(texts: &[String]) -> Option<String> {
     let server = |line: &str| {
         let address = line.strip_prefix("nameserver")?.trim();
-        // A zone may stand behind it.
+        // An IPv6 address may have a `%zone` suffix.
         address.split('%').next()?.parse::<IpAddr>().ok()
     };
     texts.iter().find_map(|text| {

@@ -1,6 +1,6 @@
-//! Networks that others make: plugins of the Container Network Interface.
+//! Runs plugins of the Container Network Interface (CNI).
 //!
-//! Source: its specification, versions 0.3.1 to 1.0.0; and Mesos, for what plugins are told under `args`.
+//! Source: the CNI specification, versions 0.3.1 to 1.0.0; and Mesos, for the content of `args`.
 
 use std::fs;
 use std::io;
@@ -15,42 +15,43 @@ use shoal_api::network::{Network, PortMapping};
 
 use super::tools;
 
-/// The versions that are spoken.
+/// The supported CNI versions.
 const VERSIONS: [&str; 3] = ["0.3.1", "0.4.0", "1.0.0"];
-/// The plugin of Mesos that leads ports to tasks, and does not say so as others do.
+/// Mesos' port mapping plugin, which does not declare the `portMappings` capability.
 const PORT_MAPPER: &str = "mesos-cni-port-mapper";
 
-/// A network as it is configured, with what a task asks of it. On disk as long as the task is in it.
+/// A network's CNI configuration, with a task's ports and labels. It is persisted while the task is
+/// attached.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What tasks call it.
+    /// The name of the network.
     pub name: String,
     version: String,
-    /// Called one after the other, each with its own part of the configuration.
+    /// The configuration of each plugin, in call order.
     plugins: Vec<Map<String, Value>>,
-    /// Where their programs are.
+    /// The directories with the plugins' binaries.
     folders: Vec<PathBuf>,
-    /// What leads to the task there.
+    /// The task's port mappings.
     pub ports: Vec<PortMapping>,
     labels: Vec<(String, String)>,
 }
 
-/// The end of a network that a plugin is to make, or to remove.
+/// The attachment that a plugin creates or removes.
 #[derive(Clone, Copy, Debug)]
 pub struct End<'a> {
     /// The task's container.
     pub container: &'a str,
-    /// The file that holds the namespace; none if that is gone.
+    /// The path of the network namespace. `None` if it does not exist.
     pub space: Option<&'a Path>,
-    /// What the network is called in there.
+    /// The interface name inside the namespace.
     pub interface: &'a str,
 }
 
 impl Plan {
-    /// The network of this name among the configurations of a folder.
+    /// Finds the configuration of the `wanted` network in the directory `configs`.
     ///
     /// # Errors
-    /// For people: there is none, or it cannot be used.
+    /// No file defines it, or its configuration is unusable.
     pub fn find(configs: &Path, folders: &[PathBuf], wanted: &Network) -> Result<Plan, String> {
         let name = wanted.name.as_deref().unwrap_or_default();
         let unreadable = |error: io::Error| format!("cannot read {}: {error}", configs.display());
@@ -65,7 +66,7 @@ impl Plan {
         for file in files.iter().filter(|file| is_config(file)) {
             let text = fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
             let text = shoal_host::text::to_utf8(&text);
-            // One that is broken is only in the way of who wants it.
+            // A malformed file must not block the other networks.
             let Ok(config) = serde_json::from_slice::<Map<String, Value>>(&text) else {
                 tracing::warn!(file = %file.display(), "a network configuration is not a JSON object");
                 continue;
@@ -131,10 +132,10 @@ impl Plan {
         })
     }
 
-    /// Puts a namespace into the network; what the last plugin says of that.
+    /// Attaches a namespace to the network, and returns the result of the last plugin.
     ///
     /// # Errors
-    /// For people: what a plugin complained about. Some may have done their part.
+    /// A plugin failed, or no address was assigned. Earlier plugins are not undone.
     pub fn add(&self, end: End<'_>) -> Result<Value, String> {
         let mut result = Value::Null;
         for plugin in &self.plugins {
@@ -149,12 +150,12 @@ impl Plan {
         }
     }
 
-    /// Takes a namespace out of it, also one that is in it in part only, or gone.
+    /// Detaches a namespace, even if it is only partly attached or does not exist.
     ///
     /// # Errors
-    /// For people: what the first plugin complained about; all were called.
+    /// The error of the first plugin that failed. All plugins are still called.
     pub fn remove(&self, end: End<'_>, result: &Value) -> Result<(), String> {
-        // The first version does not know what came of it.
+        // CNI 0.3.1 has no `prevResult` for DEL.
         let nothing = Value::Null;
         let known = match self.version == VERSIONS[0] {
             true => &nothing,
@@ -216,7 +217,7 @@ impl Plan {
         Err(format!("{about} failed ({}): {why}", output.status))
     }
 
-    /// What a plugin reads.
+    /// The JSON for a plugin's standard input.
     fn config(&self, plugin: &Map<String, Value>, before: &Value) -> Value {
         let mut config = plugin.clone();
         config.insert("cniVersion".to_owned(), json!(self.version));
@@ -267,7 +268,7 @@ fn is_config(file: &Path) -> bool {
     matches!(kind, Some("conf" | "conflist" | "json"))
 }
 
-/// Whether it wants to be told of ports as the specification has it.
+/// Whether a plugin declares the `portMappings` capability.
 fn is_capable(plugin: &Map<String, Value>) -> bool {
     let all = plugin.get("capabilities");
     all.is_some_and(|all| all["portMappings"] == true)
@@ -277,7 +278,7 @@ fn takes_ports(plugin: &Map<String, Value>) -> bool {
     is_capable(plugin) || plugin.get("type").and_then(Value::as_str) == Some(PORT_MAPPER)
 }
 
-/// The addresses that a task got.
+/// The addresses in a CNI result.
 pub fn addresses(result: &Value) -> Vec<IpAddr> {
     let all = result["ips"].as_array();
     let all = all.into_iter().flatten().filter_map(|ip| {
@@ -287,7 +288,7 @@ pub fn addresses(result: &Value) -> Vec<IpAddr> {
     all.take(ADDRESSES_PER_NETWORK).collect()
 }
 
-/// The lines of a task's `resolv.conf`, if its network says something of names.
+/// A task's `resolv.conf`, if the CNI result has name servers.
 pub fn resolver(result: &Value) -> Option<String> {
     let dns = &result["dns"];
     let words = |name: &str| {
@@ -323,7 +324,7 @@ mod tests {
 
     use super::*;
 
-    /// Writes down how it was called, and answers like a plugin.
+    /// A mock plugin that records its calls.
     const PLUGIN: &str = r#"#!/bin/sh
 log=$(dirname "$0")/log
 echo "$(basename "$0") $CNI_COMMAND $CNI_CONTAINERID $CNI_IFNAME $CNI_NETNS" >> "$log"
@@ -358,7 +359,8 @@ exit 0
         let path = folder.path();
         for name in ["first", "second"] {
             let program = path.join(name).display().to_string();
-            // By another process: one that is just being started by this one would have the file open.
+            // Write it in another process: a child that this one is forking would inherit the open
+            // file.
             let write = r#"cat > "$0" && chmod 755 "$0""#;
             tools::run("sh", &["-c", write, &program], PLUGIN).unwrap();
         }

@@ -4,16 +4,16 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-/// What an agent is told of them.
+/// An agent's network settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Networking {
-    /// What tasks call the agent's own bridge.
+    /// The name by which tasks request the agent's bridge.
     pub bridge: NetworkName,
-    /// Where it has its addresses from.
+    /// The address pool for the bridge.
     pub subnet: Subnet,
-    /// Where the configurations of others are; there are no others without.
+    /// The directory with CNI configurations. Without it, there are no CNI networks.
     pub configs: Option<PathBuf>,
-    /// Where the plugins are that make these.
+    /// The directories with CNI plugins.
     pub plugins: Folders,
     /// Where the tunnels of private networks listen.
     pub wireguard_port: TunnelPort,
@@ -29,7 +29,7 @@ impl Default for TunnelPort {
     }
 }
 
-/// What tasks call a network.
+/// The name by which tasks request a network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkName(pub String);
 
@@ -40,15 +40,15 @@ impl Default for NetworkName {
     }
 }
 
-/// Addresses that begin alike.
+/// An IPv4 subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
     pub first: Ipv4Addr,
-    /// So many bits are the same, 8 to 29.
+    /// The prefix length, 8 to 29.
     prefix: u8,
 }
 
-/// Half of a range for private use, the one in which no cloud puts machines by itself.
+/// The half of the private range 172.31.0.0/16 from which no cloud assigns addresses by default.
 impl Default for Subnet {
     fn default() -> Subnet {
         Subnet {
@@ -59,24 +59,25 @@ impl Default for Subnet {
 }
 
 impl Subnet {
-    /// The one with that address in it.
+    /// The subnet with this prefix length that contains `address`.
     pub fn around(address: Ipv4Addr, prefix: u8) -> Subnet {
         let first = Ipv4Addr::from(address.to_bits() & Subnet::mask(prefix));
         Subnet { first, prefix }
     }
 
-    /// What replaces the default where the host's routes cover it. Docker's pools include the default, but not this.
+    /// The pool to use if the host's routes cover the default one. Docker's pools include the
+    /// default, but not this.
     pub fn fallback(self) -> Option<Subnet> {
         (self == Subnet::default()).then(|| Subnet::around(Ipv4Addr::new(10, 214, 128, 0), 17))
     }
 
-    /// The bits that are the same, if there are so many.
+    /// The netmask for a prefix length.
     pub fn mask(prefix: u8) -> u32 {
         let others = 32 - u32::from(prefix.min(32));
         u32::MAX.checked_shl(others).unwrap_or(0)
     }
 
-    /// How many bits are the same.
+    /// The prefix length.
     pub fn prefix(self) -> u8 {
         self.prefix
     }
@@ -86,13 +87,14 @@ impl Subnet {
         Subnet::around(address, self.prefix) == self
     }
 
-    /// Whether one has an address of the other.
+    /// Whether the two subnets share an address.
     pub fn overlaps(self, other: Subnet) -> bool {
         let common = Subnet::mask(self.prefix.min(other.prefix));
         self.first.to_bits() & common == other.first.to_bits() & common
     }
 
-    /// Its parts that are so long, or itself if it is no longer.
+    /// Splits it into subnets with this prefix length. Yields only itself if it is not larger than
+    /// those.
     pub fn parts(self, prefix: u8) -> impl Iterator<Item = Subnet> {
         let prefix = prefix.max(self.prefix);
         let length = 1_u32 << (32 - prefix);
@@ -103,7 +105,7 @@ impl Subnet {
         })
     }
 
-    /// The address of that place, if a machine can have it: neither the first nor the last.
+    /// The host address at this offset. `None` for the network and broadcast addresses, and beyond.
     pub fn address(self, place: u32) -> Option<Ipv4Addr> {
         let count = 1_u32 << (32 - self.prefix);
         let address = Ipv4Addr::from(self.first.to_bits() + place % count);
@@ -117,11 +119,11 @@ impl fmt::Display for Subnet {
     }
 }
 
-/// Folders in the order in which they are looked through.
+/// A search path: directories in lookup order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Folders(pub Vec<PathBuf>);
 
-/// Where plugins put themselves, and where Debian does.
+/// The upstream default for CNI plugins, and Debian's.
 impl Default for Folders {
     fn default() -> Folders {
         Folders(vec!["/opt/cni/bin".into(), "/usr/lib/cni".into()])

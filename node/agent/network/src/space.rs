@@ -89,7 +89,7 @@ pub fn remove(name: &str) -> Result<(), String> {
     }
 }
 
-/// Does something in a namespace. Sockets and child processes that `work` creates stay in it.
+/// Runs `work` in a namespace. Sockets and child processes that it creates stay in it.
 pub fn within<T>(name: &str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     visit(&File::open(path(name))?, work)
 }

@@ -12,10 +12,10 @@ use shoal_host::cancel::Cancel;
 
 use crate::limits;
 
-/// Where such programs are, wherever else the agent looks.
+/// The directories that are searched after the agent's `PATH`.
 const FOLDERS: &str = "/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin";
 
-/// Where each comes from that is not a plugin.
+/// The required programs other than plugins, each with its package.
 const PACKAGES: [(&str, &str); 1] = [("nft", "nftables")];
 
 /// The programs that are missing, each with the package that has it.
@@ -31,16 +31,16 @@ pub fn is_installed(program: &str) -> bool {
     std::env::split_paths(&path()).any(|folder| folder.join(program).is_file())
 }
 
-/// Where the agent looks, and where such programs are.
+/// The search path: the agent's `PATH`, followed by the system directories.
 pub fn path() -> String {
     let own = std::env::var("PATH").unwrap_or_default();
     format!("{own}:{FOLDERS}")
 }
 
-/// Runs a program with this input, and gives back what it wrote.
+/// Runs a program with this standard input, and returns its standard output.
 ///
 /// # Errors
-/// For people: it is not there, or what it complained about.
+/// The program is missing or fails. The message has the first line of its standard error.
 pub fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
     #[cfg(test)]
     STARTED.set(STARTED.get() + 1);
@@ -65,7 +65,8 @@ pub fn run(program: &str, arguments: &[&str], input: &str) -> Result<String, Str
     }
 }
 
-/// Runs a command to its end, which comes soon: one that hangs is killed. What it leaves behind ends with it.
+/// Runs a command to completion, or kills it after [`limits::TOOL_TIME`]. Any processes left in its
+/// group are killed.
 ///
 /// # Errors
 /// It cannot be started.
@@ -73,7 +74,8 @@ pub fn finish(command: &mut Command, input: &[u8]) -> io::Result<Output> {
     finish_within(command, input, limits::TOOL_TIME, &Cancel::default())
 }
 
-/// The same of one that may take this long, unless nobody wants it any more.
+/// Runs a command to completion, or kills it after `time` or on cancellation. Any processes left in
+/// its group are killed.
 ///
 /// # Errors
 /// It cannot be started.
@@ -93,7 +95,7 @@ pub fn finish_within(
     let mut child = command.spawn()?;
     let (stdout, stderr) = (read(child.stdout.take()), read(child.stderr.take()));
     if let Some(mut stdin) = child.stdin.take() {
-        // Whoever does not want it has ended, or will say why.
+        // If the program does not read its input, its exit status reports any problem.
         let _unread = stdin.write_all(input);
     }
     let watched = wait(&child, time, cancel);
@@ -108,7 +110,7 @@ pub fn finish_within(
     })
 }
 
-/// Takes in what a program writes, up to a bound, while it runs.
+/// Collects a program's output in a thread, up to a limit.
 fn read(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<Vec<u8>> {
     thread::spawn(move || {
         let mut bytes = Vec::new();
@@ -119,7 +121,8 @@ fn read(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<Vec<u8>>
     })
 }
 
-/// Waits until a child has ended, or has taken too long. It stays to be reaped, so that its number stays its own.
+/// Waits until a child exits, times out or is cancelled. It does not reap the child, so the pid
+/// cannot be reused.
 fn wait(child: &Child, time: Duration, cancel: &Cancel) -> io::Result<()> {
     let watch = pidfd_open(Pid::from_child(child), PidfdFlags::empty())?;
     let end = Instant::now() + time;

@@ -1,5 +1,5 @@
-//! Decides which of the router's tracked flows lead nowhere. Once a flow is deleted, its next TCP segment is answered
-//! with a reset, and its next datagram goes to a current instance.
+//! Decides which of the router's tracked flows are stale. Once a flow is deleted, its next TCP
+//! segment is answered with a reset, and its next datagram goes to a current instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

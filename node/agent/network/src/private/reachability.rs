@@ -21,7 +21,7 @@ pub struct Reachability {
     round: u64,
 }
 
-/// What the table says about such a peer.
+/// The table's data about such a peer.
 #[derive(Clone, Copy, Debug)]
 pub struct Neighbour {
     pub node: NodeId,

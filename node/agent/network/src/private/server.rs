@@ -30,7 +30,7 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    /// Makes the configuration true, as far as possible. It is idempotent.
+    /// Applies the configuration, as far as possible. It is idempotent.
     pub fn apply(&mut self, config: &Config, inherited: &mut Descriptors) {
         let old = self.config.send_replace(config.clone());
         if old.inode != 0 && old.inode != config.inode {

@@ -61,7 +61,8 @@ impl Silence {
         probes
     }
 
-    /// Whether traffic has had no reply for so long that one lost probe makes the tunnel silent.
+    /// Whether traffic has been unanswered long enough that one lost probe marks the tunnel as
+    /// silent.
     pub fn is_suspect(&self, peer: u32) -> bool {
         (self.traffic.get(&peer)).is_some_and(|it| it.unanswered >= SILENT_CHECKS)
     }
