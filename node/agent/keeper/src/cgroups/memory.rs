@@ -24,7 +24,8 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Returns `None` unless this is a memory cgroup. If the reservation is unknown, the limit stands for it.
+    /// Returns `None` unless this is a memory cgroup. If the reservation is unknown, the limit is
+    /// used instead.
     pub fn of(cgroup: &Path) -> Option<Budget> {
         if !cgroup.join("memory.stat").exists() {
             return None;

@@ -284,7 +284,7 @@ impl Server {
 
     fn accept(&mut self) {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        // If the client has gone or no descriptor is free, retrying is up to the client.
+        // If the client has disconnected or no descriptor is free, retrying is up to the client.
         if let Ok(socket) = rustix::net::accept_with(&self.listener, flags)
             && self.clients.len() < limits::CLIENTS
         {

@@ -227,7 +227,8 @@ impl Relays {
         Ok(vec![open(0)?, open(1)?])
     }
 
-    /// The manifest goes last, so that the next keeper finds what an interrupted removal has left.
+    /// The manifest is removed last, so that the next keeper finds the remains of an interrupted
+    /// removal.
     fn remove_files(&self, number: u64) {
         let manifest = self.dir.join(number.to_string());
         for path in [self.fifo(number, 0), self.fifo(number, 1), manifest] {
