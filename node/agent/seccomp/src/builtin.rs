@@ -1,22 +1,22 @@
-//! Which system calls a task may make that is held by `linux/seccomp`: all that ordinary programs need. To the others
-//! the kernel answers that it does not have them, as an older one would, so that programs do without.
+//! The built-in filter of the `linux/seccomp` isolator. It allows the system calls that ordinary
+//! programs need. The others fail with ENOSYS, as on an older kernel, so that programs fall back.
 //!
-//! What is refused is what administers the machine, what makes namespaces or file systems, what looks into others,
-//! and what has been a way out of a sandbox before or goes around a filter. So is every call that a later kernel
-//! brings, until it is looked at. Programs for 32 bits end at their first call.
+//! It denies calls that administer the host, create namespaces or mounts, inspect other processes,
+//! bypass a filter, or have enabled sandbox escapes. It also denies the calls of newer kernels
+//! until they are reviewed. 32-bit programs are killed at their first call.
 
 use std::sync::LazyLock;
 
 use libc::{BPF_ABS, BPF_JEQ, BPF_JGE, BPF_JMP, BPF_JSET, BPF_K, BPF_LD, BPF_RET, BPF_W, c_long};
 
-/// What nobody may call.
+/// The calls that are always denied.
 const REFUSED: [libc::c_long; 54] = [
     libc::SYS_acct,
     libc::SYS_add_key,
     libc::SYS_bpf,
     libc::SYS_clock_adjtime,
     libc::SYS_clock_settime,
-    // Its flags are in memory, where no filter looks; programs go on to `clone`.
+    // A filter cannot read its flags, which are in memory. Programs fall back to `clone`.
     libc::SYS_clone3,
     libc::SYS_delete_module,
     libc::SYS_fanotify_init,
@@ -60,7 +60,7 @@ const REFUSED: [libc::c_long; 54] = [
     libc::SYS_unshare,
     libc::SYS_userfaultfd,
     libc::SYS_vhangup,
-    // On one kind of processor only; elsewhere the last of them twice.
+    // These exist only on x86-64. Other architectures repeat `vhangup` as a placeholder.
     PORTS[0],
     PORTS[1],
     PORTS[2],
@@ -81,11 +81,13 @@ const PORTS: [libc::c_long; 6] = [
 #[cfg(not(target_arch = "x86_64"))]
 const PORTS: [libc::c_long; 6] = [libc::SYS_vhangup; 6];
 
-/// Kinds of sockets that reach beyond the task's network: the machine's own crypto, and its host.
+/// The address families that bypass the task's network: `AF_ALG` (kernel crypto) and `AF_VSOCK`
+/// (the hypervisor).
 pub(super) const SOCKETS: [u32; 2] = [libc::AF_ALG as u32, 40];
-/// How a program may have the kernel behave: as always, and as older ones, which some ask for; or it only asks.
+/// The allowed arguments of `personality`: the default, `PER_LINUX32`, `UNAME26`, both of those,
+/// and the query.
 pub(super) const PERSONALITIES: [u32; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
-/// What a new process may have for itself: nothing of what makes a namespace.
+/// The denied flags of `clone`: those that create a namespace.
 pub(super) const NAMESPACES: u32 = (libc::CLONE_NEWNS
     | libc::CLONE_NEWCGROUP
     | libc::CLONE_NEWUTS
@@ -94,10 +96,10 @@ pub(super) const NAMESPACES: u32 = (libc::CLONE_NEWNS
     | libc::CLONE_NEWPID
     | libc::CLONE_NEWNET) as u32;
 
-/// The first number that none of them has so far.
+/// The first system call number that the filter does not know.
 pub(super) const NEXT: c_long = libc::SYS_mseal + 1;
 
-/// The processor as the kernel tells a filter of it. Source: `linux/audit.h`.
+/// The `AUDIT_ARCH_*` value of this architecture. Source: `linux/audit.h`.
 pub(super) const PROCESSOR: u32 = if cfg!(target_arch = "x86_64") {
     0xc000_003e
 } else if cfg!(target_arch = "aarch64") {
@@ -114,20 +116,20 @@ const _: () = assert!(
     "the processor needs its number above"
 );
 
-/// Where a filter finds the number of a call, the processor, and the lower half of the first argument. Source:
-/// `linux/seccomp.h`.
+/// The offsets in `seccomp_data` of the call number, the architecture, and the low half of the
+/// first argument. Source: `linux/seccomp.h`.
 pub(super) const NUMBER: u32 = 0;
 pub(super) const ARCHITECTURE: u32 = 4;
 pub(super) const ARGUMENT: u32 = 16;
 
-/// The filter as the keeper takes it.
+/// The built-in filter, in the keeper's encoding.
 pub fn filter() -> Vec<u64> {
     static FILTER: LazyLock<Vec<u64>> = LazyLock::new(program);
     FILTER.clone()
 }
 
-/// The kernel runs it for each of its calls before a task starts, and compiles it: to halve the numbers again and again
-/// takes a tenth of the time that it takes to compare one after the other.
+/// Builds the filter as a binary search. Before a task starts, the kernel compiles the filter and
+/// evaluates it for every system call, which takes ten times as long with a linear search.
 fn program() -> Vec<u64> {
     let mut program = Program::default();
     let allowed = program.end(libc::SECCOMP_RET_ALLOW);
@@ -164,18 +166,19 @@ fn program() -> Vec<u64> {
     program.finish()
 }
 
-/// The numbers that this processor has of old, and those that all have in common since.
+/// Whether a number is in the architecture's own range, or in the later range that all
+/// architectures share.
 fn is_known(call: c_long) -> bool {
     (0..=libc::SYS_rseq).contains(&call) || (libc::SYS_pidfd_send_signal..NEXT).contains(&call)
 }
 
-/// A filter while it is made: from its end, as it only jumps forward. Each instruction has its code in the highest 16
-/// bits, then 8 for each of its jumps, and 32 for its operand.
+/// A BPF program under construction. It is built backwards, because jumps only go forward. From the
+/// highest bit, an instruction has 16 bits of opcode, 8 for each jump and 32 of operand.
 #[derive(Debug, Default)]
 pub(super) struct Program(Vec<u64>);
 
 impl Program {
-    /// Puts an instruction before the others, and says where it is.
+    /// Prepends an instruction, and returns its position.
     fn add(&mut self, code: u32, jumps: [u8; 2], operand: u32) -> usize {
         let [then, or] = jumps.map(u64::from);
         let instruction = u64::from(code) << 48 | then << 40 | or << 32 | u64::from(operand);
@@ -183,18 +186,19 @@ impl Program {
         self.0.len() - 1
     }
 
-    /// Ends with this answer.
+    /// Adds an instruction that returns `answer`.
     pub fn end(&mut self, answer: u32) -> usize {
         self.add(BPF_RET | BPF_K, [0; 2], answer)
     }
 
-    /// Takes a number from there, and goes on with what was added last.
+    /// Loads the word at offset `from`, and falls through to `next`, which must be the instruction
+    /// added last.
     pub fn load(&mut self, from: u32, next: usize) -> usize {
         assert_eq!(next + 1, self.0.len(), "it cannot jump");
         self.add(BPF_LD | BPF_W | BPF_ABS, [0; 2], from)
     }
 
-    /// The same, but keeps only the bits of `mask`.
+    /// Like [`Program::load`], but keeps only the bits of `mask`.
     pub fn load_masked(&mut self, from: u32, mask: u32, next: usize) -> usize {
         assert_eq!(next + 1, self.0.len(), "it cannot jump");
         let masked = self.add(libc::BPF_ALU | libc::BPF_AND | BPF_K, [0; 2], mask);
@@ -207,7 +211,7 @@ impl Program {
         self.0
     }
 
-    /// Compares the number that was taken, and goes on with one of two.
+    /// Compares the loaded word with `operand`, and jumps to `then` or `or`.
     pub fn test(&mut self, how: u32, operand: u32, then: usize, or: usize) -> usize {
         let at = self.0.len();
         let jumps = [then, or].map(|to| {
@@ -217,7 +221,8 @@ impl Program {
         self.add(BPF_JMP | how | BPF_K, jumps, operand)
     }
 
-    /// Goes on with the case of the number that was taken. Each holds from its own number on.
+    /// Adds a binary search for the loaded word. Each case applies from its number up to that of
+    /// the next case.
     pub fn find(&mut self, cases: &[(u32, usize)]) -> usize {
         if let [(_, to)] = cases {
             return *to;
@@ -239,7 +244,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// The same as rules, one for each call.
+    /// The same filter, built by `seccompiler` from one rule per call.
     fn rules() -> Result<BpfProgram, BackendError> {
         let known = (0..NEXT).filter(|call| is_known(*call) && !REFUSED.contains(call));
         let mut rules: BTreeMap<i64, Vec<SeccompRule>> =
@@ -260,7 +265,7 @@ pub(super) mod tests {
         SeccompFilter::new(rules, unknown, SeccompAction::Allow, processor)?.try_into()
     }
 
-    /// What the kernel makes of a call.
+    /// Interprets a filter for one call, as the kernel would.
     pub fn answer(program: &[u64], processor: u32, call: u32, argument: u32) -> u32 {
         const AND: u32 = libc::BPF_ALU | libc::BPF_AND;
         const GO: u32 = BPF_JMP | libc::BPF_JA;

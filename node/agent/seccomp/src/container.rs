@@ -52,7 +52,7 @@ const ARM: u32 = 0x4000_0028;
 /// ARM's private calls, such as `set_tls` and `cacheflush`.
 const ARM_PRIVATE: std::ops::Range<u32> = 0xf_0001..0xf_0007;
 
-/// The filter for a container with this bounding set, as the keeper takes it.
+/// The filter for a container with this bounding set, in the keeper's encoding.
 pub fn container_filter(capabilities: CapabilitySet) -> Vec<u64> {
     // Every command check needs the filter, and most containers have the same capabilities.
     static LAST: Mutex<Option<(u64, Vec<u64>)>> = Mutex::new(None);

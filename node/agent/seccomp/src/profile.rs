@@ -13,7 +13,7 @@ use syscalls::Sysno;
 
 use super::builtin::{self, ARCHITECTURE, ARGUMENT, NUMBER, PROCESSOR, Program};
 
-/// The built-in filter stands in for a profile of this name if the agent has no such file.
+/// The built-in filter replaces a profile of this name if the agent has no such file.
 const DEFAULT: &str = "default.json";
 /// From this number on, calls belong to the x32 ABI, which would bypass a list of denied calls.
 const X32: u32 = 0x4000_0000;
@@ -74,7 +74,7 @@ pub fn locate(directory: Option<&Path>, name: &str) -> Result<Option<PathBuf>, S
     }
 }
 
-/// The filter of a profile for a task with these capabilities, as the keeper takes it.
+/// The filter of a profile for a task with these capabilities, in the keeper's encoding.
 ///
 /// # Errors
 /// The profile is missing or invalid.
