@@ -6,14 +6,15 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// What such processes are called, whatever path they were started by.
+/// The name of such processes, regardless of the path that started them.
 pub const NAME: &str = "shoal";
 const THREAD: &CStr = c"shoal";
-/// The program of whoever follows this link.
+/// The link to the binary of the calling process.
 const OWN: &str = "/proc/self/exe";
 
-/// By what path this process starts its own program: one that leads no task to a file that it could write to. It is
-/// good for children of this process, also once another version has taken the program's place on disk.
+/// The path through which this process starts its own binary. If possible, it leads through a
+/// read-only mount, so that no task can overwrite the binary. It is valid for children of this
+/// process, even after an upgrade has replaced the file.
 pub fn path() -> PathBuf {
     static HELD: OnceLock<Option<OwnedFd>> = OnceLock::new();
     protect(&HELD, Path::new(OWN))
@@ -24,7 +25,8 @@ pub fn is_protected() -> bool {
     path() != Path::new(OWN)
 }
 
-/// During a [trial](shoal_host::trial), the same for the previous binary. Processes that outlive the node must run that one.
+/// During a [trial](shoal_host::trial), the equivalent of [`path`] for the previous binary.
+/// Processes that outlive the node must run that one.
 pub fn previous() -> Option<PathBuf> {
     static HELD: OnceLock<Option<OwnedFd>> = OnceLock::new();
     shoal_host::trial::watcher().map(|pid| protect(&HELD, Path::new(&format!("/proc/{pid}/exe"))))
@@ -32,8 +34,8 @@ pub fn previous() -> Option<PathBuf> {
 
 fn protect(held: &OnceLock<Option<OwnedFd>>, program: &Path) -> PathBuf {
     let held = held.get_or_init(|| {
-        // Tasks of anybody else can do no more than their agent; and what rights the file gives, it gives on its own
-        // mount only.
+        // Only root needs this: the tasks of another user have no more privileges than their agent.
+        // Also, a file's privileges apply only on its original mount.
         let is_root = rustix::process::getuid().is_root();
         let file = is_root.then(|| shoal_keeper::read_only(program));
         file?.inspect_err(complain).ok()
@@ -46,7 +48,7 @@ fn protect(held: &OnceLock<Option<OwnedFd>>, program: &Path) -> PathBuf {
 
 fn complain(error: &io::Error) {
     match error.kind() {
-        // Such an agent runs no images; all its tasks see the machine's own files.
+        // Such an agent cannot run images, so all its tasks see the host's files anyway.
         ErrorKind::PermissionDenied | ErrorKind::Unsupported => {
             tracing::debug!(%error, "the shoal binary is not on a private read-only mount");
         }
@@ -56,7 +58,7 @@ fn complain(error: &io::Error) {
     }
 }
 
-/// Gives this process its name: the kernel takes the last word of the path.
+/// Sets the process name. By default the kernel uses the last component of the path.
 pub fn take_name() {
     let _cosmetic = rustix::thread::set_name(THREAD);
 }
