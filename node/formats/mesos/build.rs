@@ -38,9 +38,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Makes every required field optional, since prost reads an absent required field as its zero and
-/// says nothing: what is required is checked by the code that the generator writes. Takes the mark of
-/// deprecation away, since old clients still send such fields and reading them is no mistake.
+/// Makes every required field optional, because prost silently decodes an absent one as zero. The
+/// generated code checks required fields instead. Also removes deprecation marks, because old
+/// clients still send those fields.
 fn relax(files: &mut FileDescriptorSet) {
     let mut left: Vec<_> = files
         .file

@@ -1,10 +1,11 @@
-//! Generates `missing`: the required fields that are absent, own ones first.
+//! Generates `missing`, which reports absent required fields, a message's own fields first.
 
 use std::fmt::Write;
 
 use super::model::{Field, Kind, Message, Schema, Shape};
 
-/// The method of one message; messages that demand nothing keep the trait's own, which is empty.
+/// Appends the method for one message. A message without required fields keeps the trait's empty
+/// default.
 pub fn push(code: &mut String, schema: &Schema, message: &Message) {
     if !schema.demanding.contains(&format!(".{}", message.name)) {
         return;
@@ -12,7 +13,7 @@ pub fn push(code: &mut String, schema: &Schema, message: &Message) {
     code.push_str("fn missing(&self, report: &mut Missing) {\n");
     for field in message.fields.iter().filter(|f| f.shape == Shape::Required) {
         let Field { ident, name, .. } = field;
-        // A number that the enum does not have is no value of it: proto2 reads it as absent.
+        // As in proto2, a number that is not in the enum counts as absent.
         let known = match &field.kind {
             Kind::Enum(path) => format!(".and_then(<{path} as Names>::name)"),
             Kind::Bool

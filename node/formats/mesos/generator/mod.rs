@@ -1,7 +1,6 @@
-//! Writes Rust code for JSON and required fields from the descriptors of the messages.
+//! Generates Rust code for JSON and for required fields from the message descriptors.
 //!
-//! One module per thing that is generated; [`model`] is what they read. The binary codec is prost's
-//! and deliberately not here.
+//! Each module generates one kind of method from the [`model`]. The binary codec comes from prost.
 
 pub mod check;
 pub mod model;

@@ -1,4 +1,4 @@
-//! What the generator needs to know of messages, taken from their descriptors.
+//! The generator's model of the messages, built from their descriptors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ pub enum Kind {
     },
 }
 
-/// How often a field may stand, and how prost holds it.
+/// The cardinality of a field, and its Rust type in prost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shape {
     /// An `Option`.
@@ -36,7 +36,7 @@ pub enum Shape {
     Required,
     /// A `Vec`.
     List,
-    /// A `BTreeMap` with texts as keys; the field's kind is that of the values.
+    /// A `BTreeMap` with string keys. The field's kind is that of the values.
     Map,
     /// A variant of the enum of a oneof.
     Variant { field: String, path: String },
@@ -45,14 +45,15 @@ pub enum Shape {
 /// A field of a message.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// As in JSON.
+    /// Its name in JSON.
     pub name: String,
-    /// As in Rust; of a oneof's variant the name of the variant.
+    /// Its name in Rust. For a oneof, the name of the variant.
     pub ident: String,
     pub number: i32,
     pub kind: Kind,
     pub shape: Shape,
-    /// Written when the field is unset; as a Rust expression, of an enum the name of the value.
+    /// The value that is written if the field is unset: a Rust expression, or the name of an enum
+    /// value.
     pub default: Option<String>,
     /// Held in a box, because the message contains itself.
     pub boxed: bool,
@@ -61,7 +62,7 @@ pub struct Field {
 /// A message, its fields in the order of declaration.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// With its package, without a dot in front.
+    /// Its name with its package, without a leading dot.
     pub name: String,
     pub path: String,
     pub fields: Vec<Field>,
@@ -79,7 +80,7 @@ pub struct Enum {
 pub struct Schema {
     pub messages: Vec<Message>,
     pub enums: Vec<Enum>,
-    /// Full names of messages that have a required field, themselves or inside.
+    /// The full names of the messages that have a required field, directly or nested.
     pub demanding: BTreeSet<String>,
 }
 
@@ -127,7 +128,7 @@ impl Schema {
         }
     }
 
-    /// Values with the number of an earlier one are read as that one, and never written.
+    /// An alias of an earlier value is read as that value, and never written.
     fn add_enum(&mut self, scope: &str, definition: &EnumDescriptorProto) {
         self.enums.push(Enum {
             path: names::type_path(&format!("{scope}.{}", definition.name())),

@@ -1,11 +1,11 @@
-//! Generates `part`: for each field of a message that may hold messages or texts, what one takes in
-//! memory, and what its own fields are.
+//! Generates `part`, which returns the memory size and the nested fields of each message or string
+//! field.
 
 use std::fmt::Write;
 
 use super::model::{Field, Kind, Message, Shape};
 
-/// The method of one message; a message that holds nothing of interest keeps the trait's own.
+/// Appends the method for one message. A message without such fields keeps the trait's default.
 pub fn push(code: &mut String, message: &Message) {
     let parts: Vec<(i32, String)> = message
         .fields

@@ -1,6 +1,6 @@
-//! What an agent says of itself: `/state` of version 0, and the parts of it in version 1.
+//! An agent's state: `/state` of the v0 API, and its parts in the v1 API.
 //!
-//! Executors are among the runs, each with a sandbox; what tasks are to tools is told apart here.
+//! The runs include executors, each with a sandbox. This module separates them from the tasks.
 
 use std::collections::BTreeMap;
 
@@ -29,14 +29,14 @@ pub use containers::{
     Grouped, Inner, Transfers, Usage, containers, push_containers, push_statistics,
 };
 
-/// How far a task of an agent is.
+/// The life cycle stage of a task on an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It has not ended.
+    /// It has not terminated.
     Launched,
-    /// It ended, and that is not settled with its framework.
+    /// It has terminated, and its framework has not acknowledged that.
     Terminated,
-    /// It is remembered for people only.
+    /// It is kept only as history.
     Completed,
 }
 
@@ -45,17 +45,17 @@ pub enum Stage {
 pub struct Run<'a> {
     /// The task.
     pub task: TaskEntry<'a>,
-    /// How far it is.
+    /// Its life cycle stage.
     pub stage: Stage,
     /// The name of its framework.
     pub framework_name: &'a str,
-    /// Under which it runs where it names no user itself.
+    /// The default user, if the task names none.
     pub framework_user: &'a str,
     /// Its sandbox.
     pub directory: String,
-    /// What its processes use, while there are any.
+    /// The resource usage of its processes, while it has any.
     pub usage: Option<Usage>,
-    /// Nothing of it is shown but its framework.
+    /// Whether the task is hidden from the caller. Its framework is still listed.
     pub hidden: bool,
 }
 
@@ -64,22 +64,22 @@ pub struct Run<'a> {
 pub struct AgentState<'a> {
     /// Its id, once it has one.
     pub id: Option<AgentId>,
-    /// What it is and has.
+    /// Its description and resources.
     pub info: &'a AgentInfo,
     /// When its process started.
     pub started: Timestamp,
-    /// The host of the master that commands it, where known.
+    /// The host of its current master, if known.
     pub master: Option<&'a str>,
-    /// How the node was configured, in order of name.
+    /// The node's settings, sorted by name.
     pub flags: &'a [(&'a str, String)],
     /// Its build.
     pub build: Build<'a>,
-    /// In order of framework.
+    /// Its tasks and executors, sorted by framework.
     pub runs: Vec<Run<'a>>,
 }
 
 impl Run<'_> {
-    /// Whether it is an executor of a framework, and none of its tasks.
+    /// Whether it is a framework's executor rather than a task.
     fn is_executor(&self) -> bool {
         self.task.spec.id.is_executor()
     }
@@ -98,7 +98,7 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    /// Whether nothing of it is left but memories.
+    /// Whether all its tasks are completed.
     fn is_completed(&self) -> bool {
         self.runs.iter().all(|run| run.stage == Stage::Completed)
     }
@@ -123,7 +123,7 @@ impl AgentState<'_> {
     }
 }
 
-/// The body of an agent's `/state`, in pieces.
+/// Writes the body of an agent's `/state`, in chunks.
 pub fn state(state: &AgentState<'_>, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('{');
@@ -177,7 +177,7 @@ fn push_resources(out: &mut Stream<'_>, state: &AgentState<'_>) {
     push_allocated(out, state);
 }
 
-/// What tasks hold that have not ended: of what is reserved, by its role, and of the rest.
+/// Writes the resources of the running tasks: the reserved ones by role, and the unreserved ones.
 fn push_allocated(out: &mut Stream<'_>, state: &AgentState<'_>) {
     let mut reserved: BTreeMap<&Role, Sum> = BTreeMap::new();
     let mut unreserved = Sum::default();
@@ -204,7 +204,7 @@ fn push_framework(out: &mut Stream<'_>, group: &Group<'_>) {
     write::text(out.key("id"), group.id.as_str());
     write::text(out.key("name"), first.framework_name);
     write::text(out.key("user"), first.framework_user);
-    // Every task is written down, whatever its framework asks for.
+    // Every task is checkpointed, regardless of its framework's setting.
     write::boolean(out.key("checkpoint"), true);
     write::text(out.key("hostname"), "");
     let mut roles: Vec<&str> = group.runs.iter().map(|r| r.task.role.as_str()).collect();
@@ -237,7 +237,7 @@ pub enum Part {
     Frameworks,
 }
 
-/// The answer to a call for a part of an agent's state, in pieces.
+/// The response to a call for a part of an agent's state, in chunks.
 pub fn part(part: Part, state: &AgentState<'_>, codec: Codec) -> Vec<Bytes> {
     let mut document = Document::new(codec);
     let (kind, field) = match part {
@@ -302,7 +302,7 @@ fn frameworks(document: &mut Document, state: &AgentState<'_>) {
     }
 }
 
-/// What an agent knows of a framework.
+/// The agent's view of a framework.
 fn framework(group: &Group<'_>) -> get_frameworks::Framework {
     let first = group.runs[0];
     let mut roles: Vec<String> = group
@@ -324,7 +324,7 @@ fn framework(group: &Group<'_>) -> get_frameworks::Framework {
     }
 }
 
-/// The answers of an agent that are short.
+/// An agent's small responses.
 pub mod answers {
     use super::{AgentState, Build, Response, Type, response, show, v1};
 
@@ -335,7 +335,7 @@ pub mod answers {
         }
     }
 
-    /// GET_HEALTH: who answers is healthy.
+    /// `GET_HEALTH`: an agent that responds is healthy.
     pub fn health() -> Response {
         Response {
             get_health: Some(response::GetHealth {
@@ -383,7 +383,7 @@ pub mod answers {
         }
     }
 
-    /// GET_OPERATIONS: none is ever made.
+    /// `GET_OPERATIONS`: always empty.
     pub fn operations() -> Response {
         Response {
             get_operations: Some(response::GetOperations::default()),
@@ -391,7 +391,7 @@ pub mod answers {
         }
     }
 
-    /// GET_RESOURCE_PROVIDERS: there is none.
+    /// `GET_RESOURCE_PROVIDERS`: always empty.
     pub fn resource_providers() -> Response {
         Response {
             get_resource_providers: Some(response::GetResourceProviders::default()),
@@ -399,7 +399,7 @@ pub mod answers {
         }
     }
 
-    /// GET_AGENT; without an id it has none to tell.
+    /// `GET_AGENT`. It omits the id if the agent has none yet.
     pub fn agent(state: &AgentState<'_>) -> Response {
         let info = state.id.map(|id| show::agent_info(id, state.info));
         Response {
@@ -419,7 +419,7 @@ pub mod answers {
         }
     }
 
-    /// READ_FILE: the size of the whole file, and a piece of it.
+    /// `READ_FILE`: the size of the whole file, and the requested range.
     pub fn read(size: u64, data: Vec<u8>) -> Response {
         Response {
             read_file: Some(response::ReadFile {

@@ -1,4 +1,4 @@
-//! From bytes to messages and back, in the two encodings of Mesos.
+//! Encodes and decodes messages in Mesos' two encodings.
 
 use bytes::Bytes;
 use serde::Deserializer;
@@ -28,7 +28,7 @@ impl Codec {
         }
     }
 
-    /// The bytes of a message.
+    /// Encodes a message.
     pub fn encode<M: Message>(self, message: &M) -> Bytes {
         match self {
             Codec::Json => {
@@ -40,10 +40,10 @@ impl Codec {
         }
     }
 
-    /// The message of a body, with every required field present.
+    /// Decodes a body, and checks its required fields.
     ///
     /// # Errors
-    /// [`DecodeError`] says what is wrong with the body.
+    /// The body is invalid or too large.
     pub fn decode<M: Message>(self, body: &[u8]) -> Result<M, DecodeError> {
         if body.len() > limits::CALL_BYTES {
             return Err(DecodeError::TooLarge);
@@ -75,50 +75,50 @@ impl Codec {
     }
 }
 
-/// Why a body is not a message; the texts are those that Mesos answers with. Nothing happened.
+/// Why a body cannot be decoded, with Mesos' messages. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// Longer than [`limits::CALL_BYTES`].
     #[error("The body is larger than {} bytes", limits::CALL_BYTES)]
     TooLarge,
-    /// Short, but of so many parts that its decoded form exceeds a limit.
+    /// The body is within the length limit, but its decoded form would exceed a limit.
     #[error("The call {0}; split it into several calls")]
     TooMuch(#[from] room::Excess),
     /// Not JSON.
     #[error("Failed to parse body into JSON: syntax error at line {line} near: {near}")]
     Syntax {
-        /// From 1.
+        /// The line number, from 1.
         line: usize,
         /// The rest of that line, shortened.
         near: String,
     },
-    /// JSON, and then something else.
+    /// Valid JSON with trailing data.
     #[error(
         "Failed to parse body into JSON: Parsed JSON included non-whitespace trailing characters: \
          {near}"
     )]
     Trailing {
-        /// What follows, shortened.
+        /// The trailing data, shortened.
         near: String,
     },
-    /// JSON, but not of this message.
+    /// Valid JSON that does not match the message.
     #[error("Failed to convert JSON into {message} protobuf: {why}")]
     Fields {
-        /// Without its package.
+        /// The name of the message, without its package.
         message: &'static str,
-        /// Which field, and what is wrong with it.
+        /// The field and its error.
         why: String,
     },
     /// Not the protobuf of this message, or required fields are missing.
     #[error("Failed to parse body into {message} protobuf")]
     Protobuf {
-        /// Without its package.
+        /// The name of the message, without its package.
         message: &'static str,
     },
 }
 
 impl DecodeError {
-    /// What is wrong with the JSON, for an answer that says itself what was read.
+    /// The message without its prefix, for a response that has its own.
     pub(crate) fn bare(&self) -> String {
         let text = self.to_string();
         let bare = text.strip_prefix("Failed to parse body into JSON: ");
@@ -126,10 +126,11 @@ impl DecodeError {
     }
 }
 
-/// Checks that a text is one JSON list, and nothing after it: put into a message, that could end the list.
+/// Checks that the input is exactly one JSON array. Trailing data could inject fields when the
+/// array is embedded in a message.
 ///
 /// # Errors
-/// What is wrong with it, in the words of Mesos.
+/// Mesos' message for the invalid input.
 pub(crate) fn check_list(text: &[u8]) -> Result<(), String> {
     let mut parser = serde_json::Deserializer::from_slice(text);
     let read = parser.deserialize_ignored_any(IgnoredAny);
@@ -163,8 +164,8 @@ fn from_json<M: Message>(body: &[u8]) -> Result<M, DecodeError> {
     }
 }
 
-/// A value that does not fit is reported only for a body that is JSON to its end, as by a parser
-/// that reads it all before it looks at a field.
+/// Reports a field error only if the whole body is valid JSON, like a parser that reads the body
+/// before it converts any field.
 fn not_fitting<M: Message>(body: &[u8], error: &serde_json::Error) -> DecodeError {
     let mut parser = serde_json::Deserializer::from_slice(body);
     if let Err(error) = parser.deserialize_ignored_any(IgnoredAny) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The units, longest names first where one is the end of another.
+/// The units. A name precedes any that is its suffix.
 const UNITS: &[(&str, f64)] = &[
     ("weeks", 604_800.0),
     ("days", 86_400.0),
@@ -15,10 +15,10 @@ const UNITS: &[(&str, f64)] = &[
     ("s", 1.0),
 ];
 
-/// Reads a duration.
+/// Parses a duration.
 ///
 /// # Errors
-/// What is wrong with it, for people.
+/// The string is not a valid duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let shown: String = text.chars().take(64).collect();
     let unknown = || {

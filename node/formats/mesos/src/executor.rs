@@ -1,6 +1,6 @@
-//! The executor API of an agent: calls of executors, and the events that they are told.
+//! An agent's executor API: the calls of executors, and the events for them.
 //!
-//! Source: facts 14. Whose executor somebody is, and what his word counts, the agent decides.
+//! Source: facts 14. The agent authenticates an executor and decides what its calls may do.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,34 +31,34 @@ use crate::refusal::Refusal;
 /// Between two heartbeats of a stream. Source: Mesos.
 pub const HEARTBEAT: Duration = Duration::from_secs(30 * 60);
 
-/// A call that makes sense by itself.
+/// A call that has passed stateless validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Asked {
-    /// Whose executor calls.
+    /// The executor's framework.
     pub framework: FrameworkId,
-    /// Which.
+    /// The calling executor.
     pub executor: ExecutorId,
-    /// What it wants.
+    /// The content of the call.
     pub call: Call,
 }
 
-/// What an executor wants.
+/// The call of an executor.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Call {
-    /// To be told of its tasks.
+    /// Opens the stream of events.
     Subscribe {
         /// The encoding of the events.
         codec: Codec,
-        /// Tasks of which no update was acknowledged.
+        /// The tasks without an acknowledged update.
         tasks: BTreeSet<TaskId>,
-        /// Updates that were not.
+        /// The unacknowledged updates.
         updates: Vec<ExecutorUpdate>,
     },
-    /// That a task's state is told.
+    /// Reports a task's status.
     Update(ExecutorUpdate),
-    /// That its framework is told this.
+    /// Sends a message to its framework.
     Message(Bytes),
-    /// To be known to live.
+    /// Keeps the connection alive.
     Heartbeat,
 }
 
@@ -72,8 +72,7 @@ fn invalid(why: impl Into<String>) -> Refusal {
 /// Reads and validates a call.
 ///
 /// # Errors
-/// The first gate that it does not pass, in Mesos' order: method, type of the body, body, call, type of the
-/// answer.
+/// The first failed check, in Mesos' order: method, content type, body, call, accepted type.
 pub fn receive(head: &Head<'_>, body: &[u8]) -> Result<Asked, Refusal> {
     if head.method != "POST" {
         return Err(Refusal::Method {
@@ -132,7 +131,8 @@ fn wanted(call: wire::Call, executor: &str, head: &Head<'_>) -> Result<Call, Ref
     }
 }
 
-/// An update as it is kept: what is known otherwise is taken out of the executor's own encoding.
+/// The stored form of an update. Fields that are stored separately are removed from the executor's
+/// message.
 fn update(sent: wire::call::Update, executor: &str) -> Result<ExecutorUpdate, Refusal> {
     let mut status = sent.status.unwrap_or_default();
     let Some(uuid) = status.uuid.take() else {
@@ -181,7 +181,7 @@ fn update(sent: wire::call::Update, executor: &str) -> Result<ExecutorUpdate, Re
     })
 }
 
-/// The state that an executor reports, if it is one of a task that it can have.
+/// Converts the state in an update. It rejects states that an executor cannot report.
 fn reported(state: v1::TaskState) -> Result<TaskState, Refusal> {
     Ok(match state {
         v1::TaskState::TaskStarting => TaskState::Starting,
@@ -222,7 +222,7 @@ fn task_id(task: &TaskId) -> v1::TaskId {
     }
 }
 
-/// SUBSCRIBED: the executor as its agent was told to start it, its framework and its agent.
+/// SUBSCRIBED, with the executor as it was launched, its framework and its agent.
 pub fn subscribed(executor: &Assignment, agent: &AgentInfo) -> wire::Event {
     let framework = executor.spec.framework();
     let framework = framework.and_then(|raw| v1::FrameworkInfo::decode(&**raw).ok());
@@ -248,7 +248,7 @@ pub fn info(executor: &TaskSpec, role: &Role) -> v1::ExecutorInfo {
     info
 }
 
-/// Says for whom resources were allocated, as Mesos does whatever the framework wrote.
+/// Sets the allocation role of resources. Like Mesos, it overwrites the framework's value.
 fn allocate(resources: &mut [v1::Resource], role: &Role) {
     for resource in resources {
         resource.allocation_info = Some(v1::resource::AllocationInfo {
@@ -277,7 +277,7 @@ pub fn launch(task: &Assignment) -> wire::Event {
     }
 }
 
-/// LAUNCH_GROUP: as Mesos says it, each task has the executor.
+/// `LAUNCH_GROUP`. As in Mesos, each task repeats the executor.
 pub fn launch_group(executor: &Assignment, tasks: &[Arc<Assignment>]) -> wire::Event {
     let executor = info(&executor.spec, &executor.role);
     let tasks = tasks.iter().map(|task| v1::TaskInfo {

@@ -1,7 +1,7 @@
-//! Mesos at the border: its messages, its JSON, and their translation to and from our own words.
+//! Mesos' messages and their JSON encoding, and their translation to and from Shoal's types.
 //!
-//! Nothing in here does IO or holds state. What a call may do is decided by the ledger; how a
-//! request reaches this code, and who may send it, is the node's affair.
+//! This crate is stateless and does no IO. The ledger decides what a call does. The node routes and
+//! authorizes requests.
 
 pub mod agent;
 pub mod call;

@@ -1,4 +1,4 @@
-//! Maintenance, in version 0 and 1: what operators send, and what they and frameworks are shown.
+//! The maintenance requests and responses of the v0 and v1 APIs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +17,18 @@ use crate::proto::v1::master::call::StartMaintenance;
 /// A machine of the schedule, to list.
 #[derive(Clone, Debug)]
 pub struct MachineEntry<'a> {
-    /// Which.
+    /// Its id.
     pub machine: &'a Machine,
     /// Whether its maintenance has begun.
     pub is_down: bool,
-    /// What frameworks said to it, and when.
+    /// The frameworks' responses to its inverse offers, with their times.
     pub answers: Vec<(&'a FrameworkId, InverseAnswer, Timestamp)>,
 }
 
-/// The schedule that an operator sent.
+/// Parses the schedule that an operator sent.
 ///
 /// # Errors
-/// What makes no sense in it, in Mesos' words; the rest is checked by the ledger.
+/// Mesos' message for an invalid schedule. The ledger does the remaining checks.
 pub fn windows(schedule: &Schedule) -> Result<Vec<Window>, String> {
     let one = |window: &wire::Window| {
         let given = window.unavailability.unwrap_or_default();
@@ -49,10 +49,10 @@ pub fn windows(schedule: &Schedule) -> Result<Vec<Window>, String> {
     schedule.windows.iter().map(one).collect()
 }
 
-/// The same of the body of a POST to `/maintenance/schedule`.
+/// Parses the body of a POST to `/maintenance/schedule`.
 ///
 /// # Errors
-/// It is no schedule, or as [`windows`].
+/// The body is not a schedule, or as for [`windows`].
 pub fn windows_of_body(body: &[u8]) -> Result<Vec<Window>, String> {
     let schedule: Schedule = Codec::Json
         .decode(body)
@@ -69,10 +69,10 @@ pub fn machines(ids: &[v1::MachineId]) -> Vec<Machine> {
     ids.iter().map(one).collect()
 }
 
-/// The same of the body of a POST to `/machine/down` or `/machine/up`: a list as JSON.
+/// Parses the body of a POST to `/machine/down` or `/machine/up`: a JSON list of machines.
 ///
 /// # Errors
-/// It is no such list.
+/// The body is not such a list.
 pub fn machines_of_body(body: &[u8]) -> Result<Vec<Machine>, String> {
     check_list(body)?;
     let whole = [b"{\"machines\":", body, b"}"].concat();
@@ -82,7 +82,7 @@ pub fn machines_of_body(body: &[u8]) -> Result<Vec<Machine>, String> {
     Ok(machines(&list.machines))
 }
 
-/// When something is away, as a message.
+/// A period of unavailability, as a message.
 pub fn unavailability(unavailability: Unavailability) -> v1::Unavailability {
     let nanoseconds = |duration: Duration| i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     v1::Unavailability {
@@ -114,7 +114,7 @@ pub fn schedule(windows: &[Window]) -> Schedule {
     }
 }
 
-/// Where the maintenance of each machine stands, as a message.
+/// The maintenance status of each machine, as a message.
 pub fn status<'a>(machines: impl Iterator<Item = MachineEntry<'a>>) -> ClusterStatus {
     let mut status = ClusterStatus::default();
     for entry in machines {
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_schedule_comes_back_as_it_was_sent() {
-        // As a master of Mesos 1.11 took and gave it.
+        // Recorded from a Mesos 1.11 master.
         let sent = r#"{"windows":[{"machine_ids":[{"hostname":"127.0.0.3","ip":"127.0.0.3"}],"unavailability":{"start":{"nanoseconds":1795340076063475456},"duration":{"nanoseconds":60000000000}}}]}"#;
         let windows = windows_of_body(sent.as_bytes()).unwrap();
         assert_eq!(text(&schedule(&windows)), sent);

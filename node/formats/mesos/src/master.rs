@@ -1,4 +1,4 @@
-//! A master as foreign clients are shown it.
+//! The identity of a master, as Mesos clients see it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use crate::proto::v1::master_info::capability::Type;
 /// takes each part as a number. Source: Mesos 1.11.0, its last release.
 pub const MESOS_VERSION: &str = "1.11.0";
 
-/// What every master of Mesos can do, as listings name it.
+/// The capabilities of every Mesos master, as listings name them.
 pub const MASTER_CAPABILITIES: [&str; 3] = ["AGENT_UPDATE", "AGENT_DRAINING", "QUOTA_V2"];
 
-/// What every agent of Mesos can do, as listings name it.
+/// The capabilities of every Mesos agent, as listings name them.
 pub const AGENT_CAPABILITIES: [&str; 8] = [
     "MULTI_ROLE",
     "HIERARCHICAL_ROLE",
@@ -28,14 +28,14 @@ pub const AGENT_CAPABILITIES: [&str; 8] = [
     "TASK_RESOURCE_LIMITS",
 ];
 
-/// Who a master says to be.
+/// The identity of a master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Master {
-    /// What stands for Mesos' master id: the origin of the ids that the ledger assigns.
+    /// The equivalent of Mesos' master id: the prefix of the ids that the ledger assigns.
     pub id: Arc<str>,
     /// Its HTTP address, as advertised.
     pub http: HostPort,
-    /// Where it stands, if it says so.
+    /// Its fault domain, if it has one.
     pub domain: Option<FaultDomain>,
 }
 
@@ -45,7 +45,7 @@ impl Master {
         format!("master@{}", self.http)
     }
 
-    /// The message of that name.
+    /// Its `MasterInfo` message.
     pub fn info(&self) -> v1::MasterInfo {
         let capabilities = [Type::AgentUpdate, Type::AgentDraining, Type::QuotaV2];
         v1::MasterInfo {

@@ -1,4 +1,4 @@
-//! Which encoding a request has, and which one its answer gets.
+//! Content negotiation: the encodings of a request and of its response.
 
 use crate::codec::Codec;
 use crate::refusal::Refusal;
@@ -6,11 +6,11 @@ use crate::refusal::Refusal;
 /// The encodings, in the order in which an answer prefers them.
 const CODECS: [Codec; 2] = [Codec::Json, Codec::Protobuf];
 
-/// The encoding of a body, from its `Content-Type`. Parameters and case are ignored, where Mesos
-/// refuses what is not its own text to the byte.
+/// The encoding of a body, from its `Content-Type`. Parameters and case are ignored, although Mesos
+/// requires an exact match.
 ///
 /// # Errors
-/// No type, or one that is not served.
+/// The type is missing or unsupported.
 pub fn of_body(content_type: Option<&str>) -> Result<Codec, Refusal> {
     let value = content_type.ok_or(Refusal::NoContentType)?;
     let name = value.split(';').next().unwrap_or(value).trim();
@@ -20,10 +20,10 @@ pub fn of_body(content_type: Option<&str>) -> Result<Codec, Refusal> {
         .ok_or(Refusal::ContentType)
 }
 
-/// The encoding of an answer, from `Accept`: JSON if it is allowed at all.
+/// The encoding of a response, from `Accept`. JSON is preferred if it is allowed.
 ///
 /// # Errors
-/// Nothing that is served is allowed.
+/// The header allows no supported type.
 pub fn of_answer(accept: Option<&str>) -> Result<Codec, Refusal> {
     CODECS
         .into_iter()
@@ -31,8 +31,8 @@ pub fn of_answer(accept: Option<&str>) -> Result<Codec, Refusal> {
         .ok_or(Refusal::Accept)
 }
 
-/// Whether an `Accept` header allows a type: of the entries that name it most exactly the first one
-/// decides, and one whose `q` is no number above 0 forbids. Source: `acceptsMediaType` of libprocess.
+/// Whether an `Accept` header allows a type. The first of the most specific entries decides, and it
+/// forbids the type unless its `q` is a number above 0. Source: `acceptsMediaType` of libprocess.
 pub fn allows(accept: Option<&str>, media_type: &str) -> bool {
     let Some(accept) = accept else {
         return true;
@@ -59,7 +59,7 @@ pub fn allows(accept: Option<&str>, media_type: &str) -> bool {
     best.is_some_and(|(_, allowed)| allowed)
 }
 
-/// Whether the parameters of an entry leave it wanted.
+/// Whether the `q` parameter of an entry allows its type.
 fn wanted<'a>(parameters: impl Iterator<Item = &'a str>) -> bool {
     let mut qualities = parameters.filter_map(|parameter| {
         let (name, value) = parameter.split_once('=')?;
@@ -67,7 +67,7 @@ fn wanted<'a>(parameters: impl Iterator<Item = &'a str>) -> bool {
     });
     match (qualities.next(), qualities.next()) {
         (Some(quality), None) => quality.parse::<f64>().is_ok_and(|quality| quality > 0.0),
-        // Two of them say as little as none.
+        // A repeated `q` is ignored.
         (None, _) | (Some(_), Some(_)) => true,
     }
 }

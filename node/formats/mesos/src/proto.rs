@@ -1,7 +1,7 @@
 //! The messages of Mesos, as prost generates them from the files in `proto/`.
 //!
-//! Every singular field is an `Option`, the required ones too: see [`crate::codec::Codec::decode`]. What
-//! the fields mean is in Mesos' documentation and deliberately not repeated here.
+//! Every singular field is an `Option`, the required ones too: see [`crate::codec::Codec::decode`].
+//! Mesos' documentation describes the fields.
 
 /// Package `mesos.v1`.
 pub mod v1 {

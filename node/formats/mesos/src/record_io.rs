@@ -19,7 +19,7 @@ pub fn frame(record: &[u8]) -> Bytes {
     Bytes::from(out)
 }
 
-/// Why a stream cannot be read on. The decoder is of no use any more.
+/// A framing error. The decoder is unusable afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// Something other than digits where a length should be.
@@ -30,23 +30,24 @@ pub enum FrameError {
     TooLong,
 }
 
-/// Takes a stream apart, whatever the pieces in which it arrives.
+/// Splits a stream into records, regardless of how it is chunked.
 ///
-/// Holds at most one incomplete record and what was pushed since the last [`Decoder::next_record`].
+/// It holds at most one incomplete record, and the bytes pushed since the last
+/// [`Decoder::next_record`].
 #[derive(Debug, Default)]
 pub struct Decoder {
     buffer: BytesMut,
-    /// Of the record whose length is known and whose bytes are not all here.
+    /// The length of the current record, while it is incomplete.
     length: Option<usize>,
 }
 
 impl Decoder {
-    /// Nothing has arrived.
+    /// An empty decoder.
     pub fn new() -> Decoder {
         Decoder::default()
     }
 
-    /// Appends what arrived.
+    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
@@ -70,7 +71,8 @@ impl Decoder {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// Bytes that have come and are no whole record, once there is no next one.
+    /// The number of buffered bytes. After the last complete record, they belong to an incomplete
+    /// one.
     pub fn held(&self) -> usize {
         self.buffer.len()
     }

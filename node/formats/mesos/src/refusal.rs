@@ -1,53 +1,55 @@
-//! Why a request is not served: a status code and a short text, both as Mesos gives them.
+//! Request errors, with Mesos' status codes and messages.
 //!
-//! Clients match on the code and sometimes on the text, so the texts are part of the contract.
+//! Clients match on the code and sometimes on the message, so the messages are part of the
+//! contract.
 
 use thiserror::Error;
 
 use crate::codec::DecodeError;
 
-/// Why a request is refused. Nothing happened; the text is the body of the answer.
+/// Why a request is rejected. Nothing changed. The message is the body of the response.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// Another method than the one the path takes; the answer carries `Allow: POST`.
+    /// The method is not POST. The response has `Allow: POST`.
     #[error("405 Method Not Allowed. Expecting one of {{ 'POST' }}, but received '{method}'.")]
     Method {
         /// As sent.
         method: String,
     },
-    /// The body's type is not said.
+    /// The `Content-Type` header is missing.
     #[error("Expecting 'Content-Type' to be present")]
     NoContentType,
-    /// The body's type is none of those that are read.
+    /// The content type is unsupported.
     #[error("Expecting 'Content-Type' of application/json or application/x-protobuf")]
     ContentType,
-    /// None of the types that can be written is wanted.
+    /// The `Accept` header allows no supported type.
     #[error("Expecting 'Accept' to allow 'application/x-protobuf' or 'application/json'")]
     Accept,
-    /// The same of a stream; the text says what is expected.
+    /// The accepted types of a stream are unsupported. The message names the expected ones.
     #[error("{0}")]
     NotAcceptable(String),
-    /// A stream that the call does not take, or one that is not said to be what it is; the text says what is expected.
+    /// The call does not accept a stream, or the stream's type is wrong. The message names the
+    /// expected type.
     #[error("{0}")]
     MediaType(String),
     /// The body cannot be read.
     #[error(transparent)]
     Body(#[from] DecodeError),
-    /// The body is a call that makes no sense.
+    /// A scheduler call is invalid.
     #[error("Failed to validate scheduler::Call: {0}")]
     Invalid(String),
-    /// The same of the operator API.
+    /// A call of the operator or executor API is invalid.
     #[error("Failed to validate {api}::Call: {why}")]
     InvalidOperation {
         /// `master`, `agent` or `Executor`.
         api: &'static str,
-        /// What is wrong with it.
+        /// The validation error.
         why: String,
     },
-    /// The call makes no sense for this framework; the text says why.
+    /// The call is invalid for this framework, for the reason in the message.
     #[error("{0}")]
     Bad(String),
-    /// A subscription on a stream.
+    /// A subscription has a stream id.
     #[error("Subscribe calls should not include the 'Mesos-Stream-Id' header")]
     SubscribeWithStream,
     /// No framework has that id.
@@ -65,15 +67,15 @@ pub enum Refusal {
          `FrameworkInfo`"
     )]
     Principal {
-        /// Who calls.
+        /// The caller's principal.
         authenticated: String,
-        /// Whose framework it is; may be empty.
+        /// The framework's principal. May be empty.
         framework: String,
     },
     /// The framework has no stream at the moment.
     #[error("Framework is not subscribed")]
     NotSubscribed,
-    /// A call that does not say on which stream it is made.
+    /// The call has no stream id.
     #[error("All non-subscribe calls should include the 'Mesos-Stream-Id' header")]
     NoStream,
     /// A call on a stream that is not the framework's.
@@ -87,10 +89,10 @@ pub enum Refusal {
         /// As sent.
         framework: String,
     },
-    /// A call that this version does not know how to serve; the text says what.
+    /// The call is not implemented. The message names the feature.
     #[error("501 Not Implemented. {0}")]
     NotImplemented(String),
-    /// Nobody can answer at the moment: there is no leader, or the outcome is unknown.
+    /// The request cannot be served now: there is no leader, or the outcome is unknown.
     #[error("503 Service Unavailable. {0}")]
     Unavailable(String),
 }

@@ -1,6 +1,6 @@
-//! Resources between Mesos' messages and our words.
+//! Translates resources between Mesos' messages and Shoal's types.
 //!
-//! Names, values and whom they are allocated to; on what terms is [`crate::terms`]' part.
+//! This module handles names, values and allocation roles. [`crate::terms`] handles the rest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::proto::v1;
 use crate::proto::v1::value::Type;
 use crate::terms::{self, Form};
 
-/// How an audience wants resources written.
+/// The resource format that a client understands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dialect {
     /// With `allocation_info`. Source: capability MULTI_ROLE.
@@ -46,7 +46,7 @@ pub fn to_wire(resources: &Resources, role: &str, dialect: Dialect) -> Vec<v1::R
         .collect()
 }
 
-/// Resources as JSON, with their stacks of reservations, allocated to nobody.
+/// Resources as JSON, with their stacks of reservations and without an allocation role.
 pub fn to_json(resources: &Resources) -> Vec<serde_json::Value> {
     let plain = Dialect {
         allocation_info: false,
@@ -61,7 +61,8 @@ pub fn to_json(resources: &Resources) -> Vec<serde_json::Value> {
     values.collect()
 }
 
-/// What Mesos asks its authorizer about of a resource, as its texts quote it: allocated to a role, if that is known.
+/// The authorization object for a resource, as Mesos quotes it in messages. It has the allocation
+/// role, if known.
 pub fn asked_about(value: &str, resource: &Resource, role: Option<&str>) -> String {
     let wire = v1::Resource {
         allocation_info: role.map(|role| v1::resource::AllocationInfo {
@@ -91,20 +92,20 @@ fn on_terms(name: &str, value: &Value, terms: Option<&Terms>, form: Form) -> v1:
     wire
 }
 
-/// What an agent was configured with: no operation shows in it.
+/// An agent's configured resources, without the effects of operations.
 pub fn of_agent(resources: &Resources) -> Vec<v1::Resource> {
     let configured = resources.as_configured();
     let list = configured.iter();
     list.map(|resource| whole(resource, Form::Stack)).collect()
 }
 
-/// Resources that are allocated to nobody, as listings show them.
+/// Resources without an allocation role, as listings show them.
 pub fn of_nobody<'a>(resources: impl IntoIterator<Item = &'a Resource>) -> Vec<v1::Resource> {
     let list = resources.into_iter();
     list.map(|resource| whole(resource, Form::Both)).collect()
 }
 
-/// The role of each reserved resource, with all that are reserved for it.
+/// The reserved resources, by role.
 pub fn reserved(resources: &Resources) -> BTreeMap<&Role, Vec<&Resource>> {
     let mut roles: BTreeMap<&Role, Vec<&Resource>> = BTreeMap::new();
     for resource in resources {
@@ -115,7 +116,7 @@ pub fn reserved(resources: &Resources) -> BTreeMap<&Role, Vec<&Resource>> {
     roles
 }
 
-/// Those that are reserved for nobody.
+/// The unreserved resources.
 pub fn unreserved(resources: &Resources) -> impl Iterator<Item = &Resource> {
     let terms = |resource: &&Resource| resource.terms.clone();
     resources
@@ -145,12 +146,13 @@ fn of_sum(sum: &Sum) -> Vec<v1::Resource> {
         .collect()
 }
 
-/// Reads the JSON form of an agent's resources: a list of `Resource` messages.
+/// Parses the JSON form of an agent's resources: a list of `Resource` messages. Source: Mesos'
+/// `--resources`.
 ///
 /// # Errors
-/// What is wrong with the text. Source: Mesos' `--resources`.
+/// The JSON or a resource is invalid.
 pub fn parse(text: &str) -> Result<Resources, String> {
-    // The message around it has nothing but a list of resources.
+    // Wrap the list in a message that has only a `resources` field.
     let wrapped = format!("{{\"resources\":{text}}}");
     let list: v1::offer::operation::Unreserve = Codec::Json
         .decode(wrapped.as_bytes())
@@ -169,7 +171,7 @@ pub fn parse(text: &str) -> Result<Resources, String> {
     Ok(resources)
 }
 
-/// A resource that says its name and value only.
+/// A resource with only a name and a value.
 pub fn valued(name: &str, value: &Value) -> v1::Resource {
     let mut wire = v1::Resource {
         name: Some(name.to_owned()),
@@ -212,10 +214,10 @@ pub fn ranges(ranges: &[Range]) -> v1::value::Ranges {
     }
 }
 
-/// Resources from messages, and the role that they are allocated to, if any says so.
+/// Parses resources, and returns their allocation role, if any has one.
 ///
 /// # Errors
-/// The first thing that is wrong with them, in the words of Mesos where it has some.
+/// The first validation error, with Mesos' message if it has one.
 pub fn from_wire(list: &[v1::Resource]) -> Result<(Resources, Option<&str>), String> {
     let mut found = Vec::with_capacity(list.len());
     for wire in list {
@@ -235,10 +237,10 @@ pub fn from_wire(list: &[v1::Resource]) -> Result<(Resources, Option<&str>), Str
     Ok((resources, role))
 }
 
-/// Whether each resource is well formed by itself, which Mesos looks at before anything else.
+/// Checks that each resource is well formed. Mesos does this before any other check.
 ///
 /// # Errors
-/// What is wrong with the first that is not, in the words of Mesos.
+/// Mesos' message for the first malformed resource.
 pub fn check(list: &[v1::Resource]) -> Result<(), String> {
     list.iter().try_for_each(|wire| {
         let checked = value(wire).and_then(|_| terms::check(wire));
@@ -250,7 +252,7 @@ fn malformed(wire: &v1::Resource, why: &str) -> String {
     format!("Resource '{}' is invalid: {why}", shown(wire))
 }
 
-/// A resource as Mesos writes it, whatever it is; terms that make no sense are left out.
+/// Formats any resource as Mesos does. Invalid terms are omitted.
 fn shown(wire: &v1::Resource) -> String {
     let allocation = wire.allocation_info.as_ref();
     let role = allocation.map(|info| format!("(allocated: {})", info.role()));
@@ -275,10 +277,10 @@ fn shown(wire: &v1::Resource) -> String {
     format!("{name}{role}{terms}:{value}")
 }
 
-/// The one role that resources are allocated to, if any says so.
+/// The common allocation role of resources, if any has one.
 ///
 /// # Errors
-/// There are several.
+/// They have different roles.
 pub fn allocation_role(list: &[v1::Resource]) -> Result<Option<&str>, String> {
     let roles = list.iter();
     let mut roles = roles.filter_map(|wire| wire.allocation_info.as_ref()?.role.as_deref());
@@ -311,7 +313,7 @@ fn value(wire: &v1::Resource) -> Result<Value, String> {
 
 fn scalar_value(scalar: &v1::value::Scalar) -> Result<Value, String> {
     let value = scalar.value();
-    // What would be represented as zero is as wrong as what is negative.
+    // A positive value that rounds to zero is rejected like a negative one.
     let wrong = || Err("Invalid scalar resource: value <= 0".to_owned());
     if value < 0.0 {
         return wrong();

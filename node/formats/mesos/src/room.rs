@@ -1,8 +1,8 @@
-//! The memory that a message takes, counted before it is taken.
+//! Estimates the memory of a message before it is decoded.
 //!
-//! An empty message is two bytes on the wire and up to thousands in memory, as it has room for all of
-//! its fields; a body of a mebibyte could so take gigabytes. So a body is weighed before it is
-//! decoded, without allocating. What deliberately does not live here: the length of bodies.
+//! An empty message takes two bytes on the wire and up to thousands in memory, because it has room
+//! for all its fields. A body of 1 MiB could therefore take gigabytes. The estimate allocates
+//! nothing. The length of a body is limited elsewhere.
 
 use std::fmt;
 
@@ -15,14 +15,14 @@ use crate::limits::{
     PROTOBUF_EXPANSION, UNWEIGHED_BYTES,
 };
 
-/// What one occurrence of a field takes.
+/// The memory cost of one occurrence of a field.
 #[derive(Clone, Copy, Debug)]
 pub struct Part {
-    /// In memory, what it points to apart.
+    /// Its own size, without the data that it points to.
     bytes: usize,
     /// The fields in it.
     inside: Option<fn(u32) -> Option<Part>>,
-    /// The number of a field by its name in JSON; `None` for a text or an entry of a map.
+    /// The number of a field by its name in JSON. `None` for a string or a map entry.
     number: Option<fn(&str) -> u32>,
 }
 
@@ -39,7 +39,7 @@ pub enum Excess {
     EmptyMessages,
 }
 
-/// Bytes that one message takes at most; on the wire it may be two.
+/// The maximum size of one message in memory. On the wire it can be two bytes.
 const PART_BYTES: usize = 16 * 1024;
 const _: () = assert!(UNWEIGHED_BYTES / 2 * PART_BYTES <= MESSAGE_MEMORY);
 
@@ -56,7 +56,7 @@ impl Part {
         }
     }
 
-    /// A text, or bytes.
+    /// A string, or bytes.
     pub const fn text() -> Part {
         Part {
             bytes: size_of::<String>(),
@@ -65,7 +65,7 @@ impl Part {
         }
     }
 
-    /// An entry of a map from texts to messages.
+    /// An entry of a map from strings to messages.
     pub const fn entry<M: Message>() -> Part {
         Part {
             bytes: size_of::<String>(),
@@ -74,7 +74,7 @@ impl Part {
         }
     }
 
-    /// An entry of a map from texts to texts.
+    /// An entry of a map from strings to strings.
     pub const fn text_entry() -> Part {
         Part {
             bytes: 2 * size_of::<String>(),
@@ -146,7 +146,7 @@ impl Scale {
                     Ok(length) => usize::try_from(length).unwrap_or(usize::MAX),
                     Err(_) => return,
                 },
-                // Their fields stand between them, as if they were this message's own.
+                // The fields of a group count as fields of the enclosing message.
                 WireType::StartGroup | WireType::EndGroup => continue,
             };
             let Some((value, rest)) = body.split_at_checked(length) else {

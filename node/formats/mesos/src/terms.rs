@@ -1,7 +1,7 @@
-//! The terms of resources between Mesos' messages and our words: reservations in the old form and as
-//! stacks, disks and volumes, shared, revocable.
+//! Translates the *terms* of resources: reservations (legacy and stacked), disks and volumes, and
+//! the shared and revocable flags.
 //!
-//! Source: facts 8.4 to 8.10. The texts are those of Mesos where it has some.
+//! Source: facts 8.4 to 8.10. The messages are Mesos' where it has them.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use crate::proto::v1::volume::Mode;
 /// How reservations are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// As they are in what an agent says of itself: a stack, and nothing where there is none.
+    /// As a stack, which is omitted if it is empty. Agents report this form.
     Stack,
-    /// A role and at most one reservation, as before there were stacks. Of a taller stack only the
-    /// top can be said: whoever wants this form is offered none.
+    /// As a role and at most one reservation: the format before reservation refinement. It can
+    /// express only the top of a stack, so such clients are never offered refined reservations.
     Old,
     /// Both, as in listings.
     Both,
@@ -122,10 +122,10 @@ fn source(of: &DiskSource) -> disk_info::Source {
     wire
 }
 
-/// The terms of a resource; nothing where anybody may use it for anything.
+/// The terms of a resource. `None` if it has none.
 ///
 /// # Errors
-/// The first thing that is wrong with them.
+/// The first validation error.
 pub fn read(wire: &v1::Resource) -> Result<Option<Arc<Terms>>, String> {
     if is_plain(wire) {
         return Ok(None);
@@ -150,10 +150,10 @@ pub fn read(wire: &v1::Resource) -> Result<Option<Arc<Terms>>, String> {
     Ok((terms != Terms::default()).then(|| Arc::new(terms)))
 }
 
-/// Whether terms are well formed, which Mesos looks at before what they mean.
+/// Checks that the terms are well formed, which Mesos does before it interprets them.
 ///
 /// # Errors
-/// The first thing that is not.
+/// The first malformed field.
 pub fn check(wire: &v1::Resource) -> Result<(), String> {
     if is_plain(wire) {
         return Ok(());
@@ -209,7 +209,7 @@ fn read_reservations(wire: &v1::Resource) -> Result<Vec<Reservation>, String> {
         }
         stack.push(next);
     }
-    // Listings say both; whoever sends one back must not have changed half of it.
+    // Listings have both forms. A client that sends both back must keep them consistent.
     let differs = match &old {
         Some(old) => stack.len() != 1 || stack[0] != *old,
         None => false,
@@ -310,7 +310,7 @@ fn read_disk(wire: &v1::Resource) -> Result<Option<Disk>, String> {
     Ok((disk != Disk::default()).then_some(disk))
 }
 
-/// On which of its agent's disks a resource is, if it says.
+/// The disk source of a resource, if it has one.
 fn read_place(wire: &v1::Resource) -> Result<Option<DiskSource>, String> {
     let Some(info) = &wire.disk else {
         return Ok(None);

@@ -1,6 +1,6 @@
-//! The containers of an agent: the sandboxes of tasks that have not ended, with their processes, and what is in them.
+//! The containers of an agent: those of running tasks, and their nested containers.
 //!
-//! What processes use is measured by the node.
+//! The node measures the resource usage.
 
 use bytes::Bytes;
 use shoal_api::isolation::Ceiling;
@@ -22,79 +22,79 @@ use crate::proto::v1::cgroup_info::blkio::{self, Operation, throttling};
 /// Bytes in one unit of the resource `mem`.
 const MEBIBYTE: f64 = 1_048_576.0;
 
-/// What the processes of a task use.
+/// The resource usage of a task's processes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Usage {
-    /// The first of them.
+    /// The pid of its first process.
     pub pid: u32,
     /// When it was measured.
     pub at: Timestamp,
-    /// Seconds of a processor so far, in programs; of processes that have not ended.
+    /// The user CPU time of its running processes.
     pub user_seconds: f64,
-    /// The same, in the kernel.
+    /// The system CPU time of its running processes.
     pub system_seconds: f64,
     /// Memory in use.
     pub resident_bytes: u64,
-    /// What else its control groups tell, if it has any.
+    /// The statistics of its cgroups, if it has any.
     pub grouped: Option<Grouped>,
-    /// What they did on which disk, if its control groups tell.
+    /// Its IO per disk, if its cgroups report that.
     pub transfers: Vec<Transfers>,
 }
 
-/// What a task did on one disk so far: reading, writing and discarding, in this order.
+/// A task's cumulative IO on one disk. Each array has reads, writes and discards, in this order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Transfers {
     /// The disk's major and minor number.
     pub disk: (u64, u64),
-    /// Bytes of each.
+    /// The bytes of each operation.
     pub bytes: [u64; 3],
-    /// Requests for each.
+    /// The requests of each operation.
     pub requests: [u64; 3],
 }
 
-/// What the control groups of a task tell of it; nothing of what there is no group for.
+/// The statistics of a task's cgroups. A field is `None` if its controller is missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Grouped {
-    /// Processors that it may use at most.
+    /// The CPU limit.
     pub cpus_limit: Option<f64>,
-    /// Times in which that was counted.
+    /// The number of elapsed CPU quota periods.
     pub periods: Option<u32>,
-    /// Those of them in which it had used all.
+    /// The number of periods in which it was throttled.
     pub throttled: Option<u32>,
-    /// For how long it waited then.
+    /// The total time for which it was throttled.
     pub throttled_seconds: Option<f64>,
-    /// All memory that counts as its own, in bytes, as everything below.
+    /// All memory that is charged to it.
     pub total_bytes: Option<u64>,
-    /// The same with what is swapped out.
+    /// The total memory plus swap.
     pub total_and_swap_bytes: Option<u64>,
-    /// Of files that the kernel keeps at hand.
+    /// The page cache.
     pub cache_bytes: Option<u64>,
-    /// Of files that are mapped.
+    /// Memory-mapped files.
     pub mapped_bytes: Option<u64>,
-    /// Swapped out.
+    /// Swapped-out memory.
     pub swap_bytes: Option<u64>,
-    /// That cannot be taken away.
+    /// Memory that cannot be reclaimed.
     pub unevictable_bytes: Option<u64>,
-    /// How often there was little, less, and hardly any memory left for it.
+    /// The numbers of low, medium and critical memory pressure events.
     pub pressure: Option<[u64; 3]>,
-    /// For how long some of its processes had to wait for a processor.
+    /// How long some of its processes were stalled on CPU.
     pub cpu_stalled_seconds: Option<f64>,
-    /// The same, for memory.
+    /// How long some of its processes were stalled on memory.
     pub memory_stalled_seconds: Option<f64>,
-    /// The same, for a disk.
+    /// How long some of its processes were stalled on IO.
     pub io_stalled_seconds: Option<f64>,
 }
 
-/// A container within a task that runs.
+/// A running nested container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inner {
-    /// From the task's own on.
+    /// Its path, starting with the task's container.
     pub path: ContainerPath,
     /// Its first process.
     pub pid: u32,
 }
 
-/// GET_CONTAINERS, in pieces; with these containers within tasks.
+/// The response to `GET_CONTAINERS`, in chunks, including the nested containers in `within`.
 pub fn containers(state: &AgentState<'_>, within: &[Inner], codec: Codec) -> Vec<Bytes> {
     let mut document = Document::new(codec);
     document.named::<Type>(Field(1, "type"), Type::GetContainers.into());
@@ -121,7 +121,7 @@ pub fn containers(state: &AgentState<'_>, within: &[Inner], codec: Codec) -> Vec
     document.finish()
 }
 
-/// A container of a task, or within it.
+/// A task's container, or one nested in it.
 fn container(run: &Run<'_>, status: v1::ContainerStatus) -> Container {
     Container {
         framework_id: Some(show::framework_id(run.task.framework)),
@@ -135,7 +135,7 @@ fn container(run: &Run<'_>, status: v1::ContainerStatus) -> Container {
     }
 }
 
-/// The body of `/containers`, in pieces.
+/// Writes the body of `/containers`, in chunks.
 pub fn push_containers(state: &AgentState<'_>, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('[');
@@ -151,7 +151,7 @@ pub fn push_containers(state: &AgentState<'_>, sink: &mut dyn FnMut(Bytes)) {
     out.finish();
 }
 
-/// The body of `/monitor/statistics`, in pieces.
+/// Writes the body of `/monitor/statistics`, in chunks.
 pub fn push_statistics(state: &AgentState<'_>, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('[');
@@ -165,7 +165,7 @@ pub fn push_statistics(state: &AgentState<'_>, sink: &mut dyn FnMut(Bytes)) {
     out.finish();
 }
 
-/// What both have.
+/// Writes the fields that both endpoints share.
 fn push_run(out: &mut Stream<'_>, run: &Run<'_>) {
     write::text(out.key("executor_id"), &executor_id(run));
     write::text(out.key("executor_name"), &name(run));
@@ -176,7 +176,7 @@ fn push_run(out: &mut Stream<'_>, run: &Run<'_>) {
     }
 }
 
-/// All that has processes of its own.
+/// The running tasks and executors that have their own processes.
 fn listed<'a>(state: &'a AgentState<'_>) -> impl Iterator<Item = &'a Run<'a>> {
     let all = state.of_stage(Stage::Launched);
     all.filter(|run| run.task.spec.command.is_some())
@@ -199,7 +199,7 @@ fn status(run: &Run<'_>) -> v1::ContainerStatus {
     }
 }
 
-/// As of Mesos' isolators: the plain ones, and what those with control groups add.
+/// The statistics of Mesos' POSIX isolators, plus those of its cgroup isolators.
 fn statistics(run: &Run<'_>, usage: &Usage) -> v1::ResourceStatistics {
     let (held, grouped) = (&run.task.spec.resources, usage.grouped.unwrap_or_default());
     let bytes = |mem: f64| (mem * MEBIBYTE) as u64;

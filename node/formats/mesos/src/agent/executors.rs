@@ -1,5 +1,5 @@
-//! Executors with what they run. A command task is its own, so that it is listed as the one task of an executor
-//! of its name, which is where tools look for its sandbox.
+//! Executors and their tasks. A command task is listed as the only task of an executor with the
+//! same name, because tools look for its sandbox there.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,13 @@ const COMMAND_SHOWN: usize = 12;
 
 /// An executor.
 pub(super) struct Executor<'a> {
-    /// Itself.
+    /// The executor's own run.
     pub own: &'a Run<'a>,
-    /// What it runs or ran.
+    /// Its current and past tasks.
     tasks: Vec<&'a Run<'a>>,
 }
 
-/// Those of the runs, each with its tasks.
+/// Groups runs into executors, each with its tasks.
 pub(super) fn executors<'a>(runs: impl Iterator<Item = &'a Run<'a>>) -> Vec<Executor<'a>> {
     let mut found: Vec<Executor<'a>> = Vec::new();
     let mut places: BTreeMap<ContainerId, usize> = BTreeMap::new();
@@ -47,7 +47,7 @@ pub(super) fn executors<'a>(runs: impl Iterator<Item = &'a Run<'a>>) -> Vec<Exec
         let host = run.host().and_then(|container| places.get(&container));
         match host.and_then(|at| found.get_mut(*at)) {
             Some(executor) => executor.tasks.push(run),
-            // Its executor is forgotten already.
+            // The agent has already forgotten its executor.
             None => found.push(Executor {
                 own: run,
                 tasks: vec![run],
@@ -58,7 +58,7 @@ pub(super) fn executors<'a>(runs: impl Iterator<Item = &'a Run<'a>>) -> Vec<Exec
 }
 
 impl Executor<'_> {
-    /// What it holds together with its tasks, once each.
+    /// The resources of the executor and its running tasks, each counted once.
     fn held(&self) -> Sum {
         let mut sum = Sum::default();
         let mut add = |run: &Run<'_>| {
@@ -73,7 +73,7 @@ impl Executor<'_> {
         sum
     }
 
-    /// As version 0 lists it, as an item.
+    /// Writes it as an item of a v0 listing.
     pub fn push(&self, out: &mut Stream<'_>) {
         let own = self.own;
         out.item();
@@ -105,7 +105,7 @@ impl Executor<'_> {
         out.close('}');
     }
 
-    /// As version 1 lists it.
+    /// Its v1 message.
     pub fn message(&self) -> get_executors::Executor {
         let (own, spec) = (self.own, self.own.task.spec);
         if own.is_executor() {
@@ -137,7 +137,7 @@ fn kind(spec: &TaskSpec) -> v1::executor_info::Type {
     }
 }
 
-/// What older tools know an executor by.
+/// The `source` field, by which older tools identify an executor.
 pub(super) fn source(spec: &TaskSpec) -> &str {
     match spec.id.is_executor() {
         true => "",
@@ -145,7 +145,7 @@ pub(super) fn source(spec: &TaskSpec) -> &str {
     }
 }
 
-/// The name that its framework gave an executor, or as Mesos names that of a command.
+/// The name that the framework gave an executor, or Mesos' name for a command executor.
 pub(super) fn name(run: &Run<'_>) -> String {
     let spec = run.task.spec;
     if run.is_executor() {

@@ -13,7 +13,8 @@ use crate::proto::v1::scheduler as wire;
 use crate::refusal::Refusal;
 use crate::resources;
 
-/// An accept in our words. What cannot be done is in it, too: the framework is told of each by itself.
+/// Translates an ACCEPT. Invalid launches and operations are included, because the framework gets
+/// an error for each.
 ///
 /// # Errors
 /// Too many tasks or operations.
@@ -55,7 +56,7 @@ pub fn accept(accept: wire::call::Accept, framework: &str) -> Result<Call, Refus
     })
 }
 
-/// How many tasks and operations a step is of.
+/// The number of tasks and operations in a step.
 fn size(step: &Step) -> usize {
     match step {
         Step::Launch(launch) => launch.tasks(),
@@ -71,7 +72,7 @@ fn steps_of(operation: Operation, framework: &str) -> Vec<Step> {
     match operation.r#type() {
         Type::Launch => launched(launches_of(operation, framework)),
         Type::LaunchGroup => launched(group_of(operation, framework)),
-        // Mesos passes over what it does not know.
+        // Mesos skips unknown operations.
         Type::Unknown => Vec::new(),
         Type::Reserve
         | Type::Unreserve
@@ -169,7 +170,7 @@ fn changed(operation: Operation) -> change::Changed {
     changed.map_err(invalid)
 }
 
-/// Why a disk is neither made nor destroyed: there are no resource providers.
+/// The error for creating or destroying a disk, which needs a resource provider.
 fn without_provider(source: Option<v1::Resource>, invalid: &dyn Fn(String) -> String) -> String {
     let source = source.unwrap_or_default();
     let provider = source.provider_id.clone();
@@ -202,8 +203,8 @@ fn group_of(operation: Operation, framework: &str) -> Vec<Launch> {
     }
 }
 
-/// Checks what refuses a launch with all its tasks: resources of any that are not well formed, and an id; `named` is what
-/// has one. Source: Mesos.
+/// The checks that reject a launch with all its tasks: malformed resources, and an operation id.
+/// `named` is the name of the operation if it has an id. Source: Mesos.
 fn check_whole(
     executor: Option<&v1::ExecutorInfo>,
     tasks: &[v1::TaskInfo],

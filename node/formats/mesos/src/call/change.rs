@@ -1,4 +1,4 @@
-//! Changes of resources, as frameworks and operators write them.
+//! Parses the resource operations of frameworks and operators.
 
 use shoal_api::operation::Change;
 use shoal_api::{Amount, Resources};
@@ -6,7 +6,7 @@ use shoal_api::{Amount, Resources};
 use crate::proto::v1;
 use crate::resources;
 
-/// A change, and the role that its resources say to be allocated to.
+/// A change, and the role that its resources are allocated to.
 pub type Changed = Result<(Change, Option<String>), String>;
 
 fn read(list: &[v1::Resource]) -> Result<(Resources, Option<String>), String> {
@@ -15,19 +15,19 @@ fn read(list: &[v1::Resource]) -> Result<(Resources, Option<String>), String> {
     Ok((resources, role.map(str::to_owned)))
 }
 
-/// A change of a list of resources.
+/// Parses a change to a list of resources.
 ///
 /// # Errors
-/// What is wrong with them.
+/// The resources are invalid.
 pub fn all(list: &[v1::Resource], change: fn(Resources) -> Change) -> Changed {
     let (resources, role) = read(list)?;
     Ok((change(resources), role))
 }
 
-/// RESERVE with the resources as they are reserved before, or not.
+/// Parses a RESERVE that converts the `source` resources, reserved or not, to `target`.
 ///
 /// # Errors
-/// What is wrong with them.
+/// The resources are invalid.
 pub fn exchange(source: &[v1::Resource], target: &[v1::Resource]) -> Changed {
     let (target, role) = read(target)?;
     let (source, _) = read(source)?;
@@ -37,7 +37,7 @@ pub fn exchange(source: &[v1::Resource], target: &[v1::Resource]) -> Changed {
 /// GROW_VOLUME.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The volume or the addition is invalid.
 pub fn grow(volume: Option<v1::Resource>, addition: Option<v1::Resource>) -> Changed {
     let (volume, role) = read(&[volume.unwrap_or_default()])?;
     let (addition, _) = read(&[addition.unwrap_or_default()])?;
@@ -47,7 +47,7 @@ pub fn grow(volume: Option<v1::Resource>, addition: Option<v1::Resource>) -> Cha
 /// SHRINK_VOLUME.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The volume or the amount is invalid.
 pub fn shrink(volume: Option<v1::Resource>, subtract: Option<v1::value::Scalar>) -> Changed {
     let (volume, role) = read(&[volume.unwrap_or_default()])?;
     let subtract = subtract.unwrap_or_default().value();

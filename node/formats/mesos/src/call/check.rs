@@ -1,4 +1,4 @@
-//! Checks and health checks of a task: whether they make sense, and in our words.
+//! Validates and translates the checks and health checks of a task.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::proto::v1::check_info::Type as CheckType;
 use crate::proto::v1::health_check::Type as HealthType;
 use crate::proto::v1::network_info::Protocol;
 
-/// Sets the type of a health check that names none but says how.
+/// Infers a missing health check type from its `command` or `http` field.
 pub fn infer_type(task: &mut v1::TaskInfo) {
     if let Some(check) = &mut task.health_check
         && check.r#type.is_none()
@@ -25,10 +25,10 @@ pub fn infer_type(task: &mut v1::TaskInfo) {
     }
 }
 
-/// Checks a check.
+/// Validates a check.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first validation error.
 pub fn check(info: &v1::CheckInfo) -> Result<(), String> {
     if info.r#type.is_none() {
         return Err("CheckInfo must specify 'type'".to_owned());
@@ -62,10 +62,10 @@ pub fn check(info: &v1::CheckInfo) -> Result<(), String> {
     not_negative("timeout_seconds", info.timeout_seconds())
 }
 
-/// Checks a health check.
+/// Validates a health check.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first validation error.
 pub fn health_check(info: &v1::HealthCheck) -> Result<(), String> {
     if info.r#type.is_none() {
         return Err("HealthCheck must specify 'type'".to_owned());
@@ -106,10 +106,10 @@ pub fn health_check(info: &v1::HealthCheck) -> Result<(), String> {
     not_negative("grace_period_seconds", info.grace_period_seconds())
 }
 
-/// A check that was found to make sense.
+/// Translates a validated check.
 ///
 /// # Errors
-/// Its command or its port cannot be.
+/// Its command or its port is invalid.
 pub fn to_check(info: &v1::CheckInfo) -> Result<Check, String> {
     let probe = match info.r#type() {
         CheckType::Unknown => unreachable!("it was checked"),
@@ -135,10 +135,10 @@ pub fn to_check(info: &v1::CheckInfo) -> Result<Check, String> {
     Ok(Check { probe, pace })
 }
 
-/// A health check that was found to make sense.
+/// Translates a validated health check.
 ///
 /// # Errors
-/// Its command or its port cannot be.
+/// Its command or its port is invalid.
 pub fn to_health_check(info: &v1::HealthCheck) -> Result<HealthCheck, String> {
     let probe = match info.r#type() {
         HealthType::Unknown => unreachable!("it was checked"),
@@ -171,7 +171,7 @@ pub fn to_health_check(info: &v1::HealthCheck) -> Result<HealthCheck, String> {
     })
 }
 
-/// The commands that a task is checked by.
+/// The commands of a task's checks.
 pub fn commands(task: &v1::TaskInfo) -> impl Iterator<Item = &v1::CommandInfo> {
     let health = task.health_check.as_ref();
     let health = health.and_then(|check| check.command.as_ref());
@@ -181,7 +181,7 @@ pub fn commands(task: &v1::TaskInfo) -> impl Iterator<Item = &v1::CommandInfo> {
         .chain(check.and_then(|check| check.command.as_ref()))
 }
 
-/// How long a check may take; zero means for ever. Source: Mesos, mesos.proto.
+/// The timeout of a check. Zero means unlimited. Source: Mesos, `mesos.proto`.
 fn patience(timeout: f64) -> Duration {
     match seconds(timeout) {
         Duration::ZERO => Duration::MAX,
@@ -205,7 +205,7 @@ fn get(to: SocketAddr, path: Option<&str>, scheme: &str) -> Probe {
     }
 }
 
-/// Tasks use their agent's network, and are looked at from there.
+/// The loopback address that a check connects to, because tasks use their agent's network.
 fn listener(port: u32, protocol: Protocol) -> Result<SocketAddr, String> {
     let ip = match protocol {
         Protocol::IPv4 => IpAddr::from(Ipv4Addr::LOCALHOST),
@@ -217,7 +217,7 @@ fn listener(port: u32, protocol: Protocol) -> Result<SocketAddr, String> {
     }
 }
 
-/// What is too long for us is as long as can be.
+/// Converts seconds to a duration, saturating on overflow.
 fn seconds(value: f64) -> Duration {
     Duration::try_from_secs_f64(value).unwrap_or(Duration::MAX)
 }

@@ -1,4 +1,4 @@
-//! What a task runs: Mesos' `CommandInfo`.
+//! Translates Mesos' `CommandInfo`.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub fn command(info: &v1::CommandInfo) -> Result<Command, String> {
     })
 }
 
-/// Under whom it runs, if it says.
+/// The user, if it is set.
 pub fn user(info: &v1::CommandInfo) -> Option<Arc<str>> {
     let user = info.user.as_deref().filter(|user| !user.is_empty());
     user.map(Arc::from)
@@ -47,10 +47,10 @@ pub fn variables(info: &v1::CommandInfo) -> Vec<(Arc<str>, Arc<str>)> {
         .collect()
 }
 
-/// Checks the environment.
+/// Validates the environment.
 ///
 /// # Errors
-/// The first variable that contradicts itself.
+/// The first inconsistent variable.
 pub fn environment(info: &v1::CommandInfo) -> Result<(), String> {
     for variable in info.environment.iter().flat_map(|e| &e.variables) {
         let name = variable.name();
@@ -93,10 +93,10 @@ fn has_nul(variable: &v1::environment::Variable) -> bool {
     value.is_some_and(|v| v.data().contains(&0))
 }
 
-/// What is to be fetched.
+/// The URIs to fetch.
 ///
 /// # Errors
-/// A name in the sandbox that is none.
+/// A file name in the sandbox is invalid.
 pub fn uris(info: &v1::CommandInfo) -> Result<Vec<Uri>, String> {
     info.uris.iter().map(uri).collect()
 }
@@ -121,26 +121,26 @@ fn uri(uri: &v1::command_info::Uri) -> Result<Uri, String> {
     })
 }
 
-/// Without the digest at its end.
+/// A URI without its digest suffix.
 fn plain(value: &str) -> &str {
     value
         .split_once("#sha256=")
         .map_or(value, |(plain, _)| plain)
 }
 
-/// Those of which the agent may keep what it fetches.
+/// The URIs that the agent may cache.
 pub fn kept(info: &v1::CommandInfo) -> Vec<Arc<str>> {
     let kept = info.uris.iter().filter(|uri| uri.cache());
     kept.map(|uri| Arc::from(plain(uri.value()))).collect()
 }
 
-/// Whether the fetcher knows this kind of URI.
+/// Whether the fetcher supports this URI's scheme.
 fn can_be_fetched(uri: &v1::command_info::Uri) -> bool {
     let known = ["http://", "https://", "file:///", "/"];
     known.iter().any(|start| uri.value().starts_with(start))
 }
 
-/// What the command asks for that cannot be given yet.
+/// The unsupported features that the command requests.
 pub fn unsupported(info: &v1::CommandInfo) -> Vec<&'static str> {
     let mut found = Vec::new();
     if !info.uris.iter().all(can_be_fetched) {

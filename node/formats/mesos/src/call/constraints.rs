@@ -1,8 +1,8 @@
-//! Offer constraints: from Mesos' messages to our words, and back.
+//! Translates offer constraints between Mesos' messages and Shoal's types.
 //!
-//! Patterns are RE2's language less `\C`; they are compiled once here, to refuse what cannot be, and
-//! again by the allocator. Mesos refuses a pattern whose program has more than 100 steps; ours counts
-//! bytes of the compiled form, so that the bound is another, of the same kind.
+//! Patterns use RE2's syntax without `\C`. They are compiled here to reject invalid ones, and again
+//! by the allocator. Mesos rejects a pattern whose program has more than 100 steps. Shoal limits
+//! the bytes of the compiled form instead, so the two limits differ slightly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use wire::offer_constraints::role_constraints::Group;
 /// The constraints of a framework with these roles.
 ///
 /// # Errors
-/// The first thing that is wrong, in the words of Mesos.
+/// The first validation error, with Mesos' message.
 pub fn read(
     constraints: wire::OfferConstraints,
     roles: &BTreeSet<Role>,
@@ -124,7 +124,7 @@ pub fn to_wire(constraints: &[RoleConstraints]) -> wire::OfferConstraints {
             groups: groups.collect(),
         }
     };
-    // Who only said how much it wants has no constraints for Mesos.
+    // A role with only a minimum offer size has no constraints in Mesos' terms.
     let roles = constraints.iter().filter(|of| !of.matches_all());
     let roles = roles.map(|of| (of.role.as_str().to_owned(), groups(&of.groups)));
     wire::OfferConstraints {

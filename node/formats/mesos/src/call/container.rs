@@ -1,4 +1,4 @@
-//! In what a task runs: Mesos' `ContainerInfo`.
+//! Translates Mesos' `ContainerInfo`.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::proto::v1::r_limit_info::r_limit::Type as Limit;
 use crate::proto::v1::volume::source::Type as SourceType;
 use crate::proto::v1::volume::source::sandbox_path::Type as PathType;
 
-/// Checks a container by itself.
+/// Validates a container in isolation.
 ///
 /// # Errors
-/// The first thing that contradicts itself.
+/// The first inconsistency.
 pub fn check(info: &v1::ContainerInfo) -> Result<(), String> {
     let checked = info.volumes.iter().try_for_each(check_volume);
     checked.map_err(|why| format!("Invalid volume: {why}"))?;
@@ -62,10 +62,10 @@ fn check_volume(volume: &v1::Volume) -> Result<(), String> {
     Ok(())
 }
 
-/// What its process asks for of how it is held.
+/// The isolation that a container requests.
 ///
 /// # Errors
-/// Something that contradicts itself.
+/// The settings are inconsistent.
 pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
     let mut found = Vec::new();
     let limits = limits(info)?;
@@ -91,7 +91,7 @@ pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
 }
 
 fn capabilities(info: &v1::LinuxInfo) -> Result<Capabilities, String> {
-    // An older word for the same.
+    // `capability_info` is the deprecated name of `effective_capabilities`.
     let effective = info.effective_capabilities.as_ref();
     let effective = effective.or(info.capability_info.as_ref());
     let bounding = info.bounding_capabilities.as_ref();
@@ -109,7 +109,7 @@ fn capabilities(info: &v1::LinuxInfo) -> Result<Capabilities, String> {
     Ok(found)
 }
 
-/// Mesos counts from 1000 on, in the order of the kernel.
+/// Mesos numbers capabilities from 1000, in the kernel's order.
 fn set(info: &v1::CapabilityInfo) -> Result<CapabilitySet, String> {
     let mut set = CapabilitySet::default();
     for number in &info.capabilities {
@@ -152,20 +152,20 @@ fn terminal(info: &v1::TtyInfo) -> Terminal {
         })
 }
 
-/// Whether what is in a container shares the control groups of what it is in, if it says.
+/// The `share_cgroups` setting of a container, if it is set.
 fn says_to_share(container: Option<&v1::ContainerInfo>) -> Option<bool> {
     container?.linux_info.as_ref()?.share_cgroups
 }
 
-/// Whether a task of a group shares the control groups of its executor.
+/// Whether a task of a group shares the cgroups of its executor.
 pub fn shares_groups(task: &v1::TaskInfo) -> bool {
     says_to_share(task.container.as_ref()).unwrap_or(true)
 }
 
-/// Checks the container of an executor, which always has control groups of its own.
+/// Validates the container of an executor, which always has its own cgroups.
 ///
 /// # Errors
-/// It is to share others.
+/// It requests shared cgroups.
 pub fn check_executor(container: Option<&v1::ContainerInfo>) -> Result<(), String> {
     match says_to_share(container) {
         Some(true) => Err(
@@ -175,10 +175,10 @@ pub fn check_executor(container: Option<&v1::ContainerInfo>) -> Result<(), Strin
     }
 }
 
-/// Checks what a task may not say that is launched alone.
+/// Validates a task that is launched outside a group.
 ///
 /// # Errors
-/// That it does.
+/// It sets `share_cgroups` to false.
 pub fn check_alone(task: &v1::TaskInfo) -> Result<(), String> {
     match says_to_share(task.container.as_ref()) {
         Some(false) => {
@@ -188,10 +188,10 @@ pub fn check_alone(task: &v1::TaskInfo) -> Result<(), String> {
     }
 }
 
-/// Checks that a task of a group shares no control groups if it has limits.
+/// Checks that a task of a group has its own cgroups if it has limits.
 ///
 /// # Errors
-/// It does.
+/// It has limits and shares cgroups.
 pub fn check_limits(task: &v1::TaskInfo) -> Result<(), String> {
     match shares_groups(task) && !task.limits.is_empty() {
         true => Err(
@@ -203,7 +203,7 @@ pub fn check_limits(task: &v1::TaskInfo) -> Result<(), String> {
     }
 }
 
-/// Checks how the tasks of a group are held together.
+/// Checks that all tasks of a group have the same `share_cgroups`.
 ///
 /// # Errors
 /// They differ.
@@ -219,10 +219,10 @@ pub fn check_together(tasks: &[v1::TaskInfo]) -> Result<(), String> {
     }
 }
 
-/// What each process is to be held to.
+/// The rlimits of the container's processes.
 ///
 /// # Errors
-/// A limit that contradicts itself.
+/// A limit is inconsistent.
 fn limits(info: &v1::ContainerInfo) -> Result<Vec<ProcessLimit>, String> {
     let all = info.rlimit_info.iter().flat_map(|info| &info.rlimits);
     all.map(limit).collect()
@@ -267,10 +267,10 @@ fn limit(limit: &v1::r_limit_info::RLimit) -> Result<ProcessLimit, String> {
     })
 }
 
-/// Takes the volumes out that a task of a group shares with the others.
+/// Removes and returns the volumes that a task shares with the rest of its group.
 ///
 /// # Errors
-/// One that leaves a sandbox.
+/// A path escapes its sandbox.
 pub fn take_shared(info: &mut v1::ContainerInfo) -> Result<Vec<SharedFolder>, String> {
     let path_of = |volume: &v1::Volume| {
         let source = volume.source.as_ref()?.sandbox_path.as_ref()?;
@@ -302,8 +302,7 @@ pub fn take_shared(info: &mut v1::ContainerInfo) -> Result<Vec<SharedFolder>, St
     Ok(shared)
 }
 
-/// What the container asks for that cannot be given yet. One that asks for nothing is a plain
-/// process.
+/// The unsupported features that the container requests. An empty container is a plain process.
 pub fn unsupported(info: &v1::ContainerInfo) -> Vec<&'static str> {
     let asked = [
         (

@@ -1,6 +1,6 @@
-//! A subscription: from Mesos' `FrameworkInfo` to ours, and back to what we do not look into.
+//! Translates Mesos' `FrameworkInfo`, and decodes the fields that Shoal only stores.
 //!
-//! What is wrong with it is told by an ERROR event, so the errors in here are plain texts.
+//! Validation errors are sent as an ERROR event, so they are plain strings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use crate::proto::v1::framework_info::capability::Type;
 use crate::proto::v1::scheduler as wire;
 use crate::refusal::Refusal;
 
-/// What a framework wants to be offered at least in a role.
+/// A framework's minimum offer sizes for a role.
 type Minimum = (Role, Vec<Amounts>);
 
 /// The framework that a subscription describes.
 ///
 /// # Errors
-/// The first thing that is wrong with it, in the words of Mesos where it has some.
+/// The first validation error, with Mesos' message if it has one.
 pub fn subscriber(
     subscribe: wire::call::Subscribe,
     principal: Option<&Principal>,
@@ -36,10 +36,10 @@ pub fn subscriber(
     with_options(info, &subscribe.suppressed_roles, constraints)
 }
 
-/// What a framework that has a stream wants to be.
+/// Parses the update of a subscribed framework.
 ///
 /// # Errors
-/// The first thing that is wrong with it, in the words of Mesos where it has some.
+/// The first validation error, with Mesos' message if it has one.
 pub fn updated(
     update: wire::call::UpdateFramework,
     principal: Option<&Principal>,
@@ -67,7 +67,7 @@ fn read(
         None | Some("") => None,
         Some(text) => Some(Principal::new(text).map_err(|error| error.to_string())?),
     };
-    // The id is said elsewhere, so that a first and a later subscription are the same text.
+    // The id is stored separately, so that the first and later subscriptions have equal bytes.
     info.id = None;
     let info = FrameworkInfo {
         id,
@@ -104,7 +104,7 @@ fn with_options(
     Ok(FrameworkUpdate { info, constraints })
 }
 
-/// Keeps of a framework that subscribes again what it cannot change. Source: facts 2.8.
+/// Preserves the immutable fields of a framework that resubscribes. Source: facts 2.8.
 pub fn preserve(before: &FrameworkInfo, info: &mut FrameworkInfo) {
     let old = v1::FrameworkInfo::decode(&*before.raw).unwrap_or_default();
     let mut raw = v1::FrameworkInfo::decode(&*info.raw).unwrap_or_default();
@@ -136,10 +136,10 @@ pub fn driver_of(info: &FrameworkInfo) -> Option<String> {
     Extension::decode(&*info.raw).ok()?.driver
 }
 
-/// Whether an update leaves alone what a framework cannot change.
+/// Checks that an update changes no immutable field of a framework.
 ///
 /// # Errors
-/// The first thing that it changes, in the words of Mesos.
+/// The first changed field, with Mesos' message.
 pub fn check_update(before: &FrameworkInfo, after: &FrameworkInfo) -> Result<(), Refusal> {
     let checkpoint = |info: &FrameworkInfo| {
         let raw = v1::FrameworkInfo::decode(&*info.raw).unwrap_or_default();
@@ -220,13 +220,13 @@ fn roles(info: &v1::FrameworkInfo, multi_role: bool) -> Result<BTreeSet<Role>, S
     info.roles.iter().map(read).collect()
 }
 
-/// As Mesos writes a set.
+/// Formats a set as Mesos does.
 fn set(items: &BTreeSet<&str>) -> String {
     let items: Vec<&str> = items.iter().copied().collect();
     format!("{{ {} }}", items.join(", "))
 }
 
-/// An empty id is as good as none.
+/// An empty id counts as absent.
 fn id(info: &v1::FrameworkInfo) -> Result<Option<FrameworkId>, String> {
     match info.id.as_ref().map_or("", |id| id.value()) {
         "" => Ok(None),
@@ -239,7 +239,7 @@ fn id(info: &v1::FrameworkInfo) -> Result<Option<FrameworkId>, String> {
     }
 }
 
-/// The least offers that a framework asks for. Those of roles that it does not have are checked and ignored.
+/// A framework's minimum offer sizes. Those for roles that it lacks are validated and then ignored.
 fn minimums(
     filters: &BTreeMap<String, v1::OfferFilters>,
     roles: &BTreeSet<Role>,
@@ -278,7 +278,7 @@ fn amounts(given: &v1::offer_filters::ResourceQuantities) -> Result<Amounts, Str
     given.quantities.iter().map(one).collect()
 }
 
-/// What Mesos can hold: nanoseconds in 63 bits. A negative timeout is over at once.
+/// Mesos' limit is 63 bits of nanoseconds. A negative timeout expires immediately.
 fn failover_timeout(seconds: f64) -> Result<Duration, String> {
     let nanoseconds = seconds * 1e9;
     if nanoseconds.is_nan() || nanoseconds.abs() >= i64::MAX as f64 {
@@ -310,20 +310,20 @@ fn suppressed(names: &[String], roles: &BTreeSet<Role>) -> Result<BTreeSet<Role>
     Ok(suppressed)
 }
 
-/// What a framework says of itself that only its listings show.
+/// The fields of a framework that appear only in listings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Details {
-    /// Where it runs; may be empty.
+    /// Its host. May be empty.
     pub hostname: String,
-    /// Its own page; may be empty.
+    /// The URL of its web UI. May be empty.
     pub webui_url: String,
-    /// Whether it asked for checkpoints, which every task gets anyway.
+    /// Whether it requested checkpointing, which every task gets anyway.
     pub checkpoint: bool,
-    /// In order.
+    /// Its labels, in their original order.
     pub labels: Vec<(String, Option<String>)>,
 }
 
-/// Decodes what [`FrameworkInfo::raw`] holds; of a framework of ours it is empty.
+/// Decodes [`FrameworkInfo::raw`], which is empty for a built-in framework.
 pub fn details(info: &FrameworkInfo) -> Details {
     let raw = v1::FrameworkInfo::decode(&*info.raw).unwrap_or_default();
     let labels = raw.labels.unwrap_or_default().labels;

@@ -1,6 +1,7 @@
-//! Tasks that an executor of their framework runs: Mesos' `ExecutorInfo`, by itself and with a group.
+//! Translates launches with a framework's executor: Mesos' `ExecutorInfo`, for one task or a group.
 //!
-//! Source: facts 3.21 to 3.23. What needs the ledger (whether the executor runs, and as whom) is the ledger's.
+//! Source: facts 3.21 to 3.23. The ledger does the checks that need its state: whether the executor
+//! runs, and as which user.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::proto::v1::container_info::Type as ContainerType;
 use crate::proto::v1::executor_info::Type;
 use crate::proto::v1::health_check::Type as HealthType;
 
-/// The least that the executor of a group needs, with the words for it. Source: Mesos.
+/// The minimum resources of a group's executor, with their names in error messages. Source: Mesos.
 const LEAST: [(&str, &str, &str, Amount); 2] = [
     ("cpus", "CPUs", "", Amount(10)),
     ("mem", "memory", "MB", Amount(32_000)),
@@ -125,7 +126,8 @@ fn together(
     })
 }
 
-/// All tasks of a group are for the agent of the first, which the ledger compares with that of the offers.
+/// Checks that a task is for the same agent as the first of its group. The ledger compares that
+/// agent with the offers'.
 fn one_agent(first: &v1::TaskInfo, task: &v1::TaskInfo) -> Result<(), String> {
     if task.agent_id == first.agent_id {
         return Ok(());
@@ -141,7 +143,7 @@ fn one_agent(first: &v1::TaskInfo, task: &v1::TaskInfo) -> Result<(), String> {
     ))
 }
 
-/// Checks what the executor of a group needs.
+/// Validates the executor of a group.
 fn check_group(
     executor: &v1::ExecutorInfo,
     held: &Resources,
@@ -193,7 +195,8 @@ fn check_shared(held: &Resources) -> Result<(), String> {
     }
 }
 
-/// Tasks own what is in a folder that they share: another one cannot safely be made there. A volume may be at any path.
+/// Tasks own the content of a shared directory, so creating a subdirectory there is unsafe. Only a
+/// volume may have a nested path.
 fn check_folders(member: &TaskSpec, held: &Resources) -> Result<(), String> {
     let is_volume = |path: &str| {
         let mut terms = held.iter().filter_map(|resource| resource.terms.as_ref());
@@ -211,7 +214,7 @@ fn check_folders(member: &TaskSpec, held: &Resources) -> Result<(), String> {
     }
 }
 
-/// An executor is told of its group in one event, which has it with each task.
+/// Limits the size of the event that delivers a group, which repeats the executor for each task.
 fn check_length(executor: &v1::ExecutorInfo, tasks: &[v1::TaskInfo]) -> Result<(), String> {
     let own = executor.encoded_len();
     let all: usize = tasks.iter().map(|task| task.encoded_len() + own).sum();
@@ -224,9 +227,10 @@ fn check_length(executor: &v1::ExecutorInfo, tasks: &[v1::TaskInfo]) -> Result<(
     ))
 }
 
-/// One task of a group. An own executor reads its command; otherwise the agent runs it.
+/// Translates one task of a group. A custom executor interprets its command; otherwise the agent
+/// runs it.
 fn member(info: &v1::TaskInfo, custom: bool) -> Result<(TaskSpec, Option<Role>), String> {
-    // The group has its executor once, however many tasks that is for.
+    // The executor is stored once for the group, not with each task.
     let told = v1::TaskInfo {
         executor: None,
         ..info.clone()
@@ -253,7 +257,7 @@ fn member(info: &v1::TaskInfo, custom: bool) -> Result<(TaskSpec, Option<Role>),
     Ok((spec, role))
 }
 
-/// Checks what a task may not say that is launched in a group.
+/// Rejects the fields that a task in a group must not set.
 fn check_member(info: &v1::TaskInfo) -> Result<(), String> {
     if let Some(container) = &info.container {
         let check = info.health_check.as_ref().map(v1::HealthCheck::r#type);
@@ -272,7 +276,7 @@ fn check_member(info: &v1::TaskInfo) -> Result<(), String> {
     container::check_limits(info)
 }
 
-/// What an executor does not have to say, and what it may say in two ways, is there in one.
+/// Fills in an executor's optional framework id, so that equal executors compare equal.
 fn complete(executor: &mut v1::ExecutorInfo, framework: &str) {
     let id = executor.framework_id.get_or_insert_default();
     id.value.get_or_insert_with(|| framework.to_owned());
@@ -287,7 +291,7 @@ fn one_role(one: Option<Role>, other: Option<Role>) -> Result<Option<Role>, Stri
     }
 }
 
-/// An executor as a task, and the role that its resources were allocated to, where they say.
+/// Translates an executor to a task spec, and returns the allocation role of its resources, if set.
 fn to_spec(info: &v1::ExecutorInfo, framework: &str) -> Result<(TaskSpec, Option<Role>), String> {
     check_type(info)?;
     let id = info.executor_id.as_ref().map_or("", |id| id.value());
@@ -338,7 +342,7 @@ fn of_container(why: String) -> String {
     format!("Executor's `ContainerInfo` is invalid: {why}")
 }
 
-/// Checks what an executor says by its type; one without a type may say anything.
+/// Validates an executor against its type. One without a type always passes.
 fn check_type(info: &v1::ExecutorInfo) -> Result<(), String> {
     let container = info.container.as_ref();
     let why = match info.r#type() {
@@ -370,8 +374,8 @@ fn resources(list: &[v1::Resource]) -> Result<(Resources, Option<Role>), String>
     Ok((resources, role))
 }
 
-/// The framework's own description, without for whom resources are allocated: that some say and some do not, and
-/// it is the same executor.
+/// The encoded `ExecutorInfo` without `allocation_info`. Frameworks set that inconsistently for the
+/// same executor.
 fn raw(info: &v1::ExecutorInfo) -> Bytes {
     let mut info = info.clone();
     for resource in &mut info.resources {

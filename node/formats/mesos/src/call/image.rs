@@ -1,7 +1,7 @@
-//! Whose files a task sees: the image of Mesos' `ContainerInfo`, and what it runs of that.
+//! Translates the image of Mesos' `ContainerInfo`, and the command that runs in it.
 //!
-//! Whether a container of type DOCKER is run by a daemon, or by the agent itself as one of type MESOS, is the agent's to
-//! know; so is what it refuses that only a daemon does.
+//! The agent decides whether a daemon runs a DOCKER container or the agent runs it like a MESOS
+//! one. It also rejects the settings that need a daemon.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::proto::v1::image::Type as Kind;
 /// The image that a container names, if it names one.
 ///
 /// # Errors
-/// It contradicts itself.
+/// The image settings are inconsistent.
 pub fn image(info: &v1::ContainerInfo) -> Result<Option<Image>, String> {
     if let Some(docker) = info.docker.as_ref().filter(|_| is_docker(info)) {
         return Ok(Some(Image {
@@ -66,7 +66,8 @@ fn is_docker(info: &v1::ContainerInfo) -> bool {
     info.r#type() == Type::Docker
 }
 
-/// What runs in a container, or without one. Source: Mesos, `docker/runtime`, and for type DOCKER how it calls Docker.
+/// The command of a task, with or without a container. Source: Mesos, `docker/runtime`, and its
+/// Docker invocation for type DOCKER.
 ///
 /// # Errors
 /// There is nothing to run.
@@ -77,7 +78,7 @@ pub fn command(
     let image = container.map(image).transpose()?.flatten();
     let is_own = match image.map(|image| image.rules) {
         _ if info.shell() => true,
-        // There a program is the first argument of the image's own.
+        // Under Docker, the program is the first argument of the image's entrypoint.
         Some(Rules::Docker) => false,
         Some(Rules::Mesos) => !info.value().is_empty(),
         None => true,
@@ -96,7 +97,7 @@ pub fn command(
     })
 }
 
-/// What is asked for of an image that cannot be given.
+/// The unsupported image features that the container requests.
 pub fn unsupported(info: &v1::ContainerInfo) -> Vec<&'static str> {
     let image = info.mesos.as_ref().and_then(|mesos| mesos.image.as_ref());
     let login = image.and_then(|image| image.docker.as_ref()?.config.as_ref());
@@ -114,7 +115,7 @@ pub fn unsupported(info: &v1::ContainerInfo) -> Vec<&'static str> {
     asked.map(|(_, what)| what).collect()
 }
 
-/// Takes the login out, for whoever looks at a task.
+/// Removes the registry credentials, for listings.
 pub fn hide_login(info: &mut v1::ContainerInfo) {
     let image = info.mesos.as_mut().and_then(|mesos| mesos.image.as_mut());
     let login = image.and_then(|image| image.docker.as_mut()?.config.as_mut()?.value.as_mut());

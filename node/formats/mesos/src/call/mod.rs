@@ -1,8 +1,8 @@
-//! The scheduler API's calls: from the bytes of a request to our words.
+//! Decodes and validates the calls of the scheduler API.
 //!
-//! A call passes three gates, in the order in which Mesos answers: [`receive`] reads and validates
-//! what the request itself says; [`Received::admit`] compares it with the framework's standing, which
-//! the caller looks up; the ledger decides what the call does. Nothing in here holds state.
+//! A call passes three stages, in Mesos' order. [`receive`] decodes and validates the request.
+//! [`Received::admit`] compares it with the framework's state, which the caller looks up. The
+//! ledger then applies it. This module is stateless.
 
 mod accept;
 pub(crate) mod change;
@@ -43,33 +43,32 @@ use crate::proto::v1::scheduler as wire;
 use crate::proto::v1::scheduler::call::Type;
 use crate::refusal::Refusal;
 
-/// What of an HTTP request matters, besides its body.
+/// The relevant parts of an HTTP request, except its body.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Head<'a> {
-    /// `POST`, or what is refused.
+    /// The HTTP method. Only `POST` is accepted.
     pub method: &'a str,
-    /// The header of that name.
+    /// The `Content-Type` header.
     pub content_type: Option<&'a str>,
-    /// The header of that name.
+    /// The `Accept` header.
     pub accept: Option<&'a str>,
     /// The header `Mesos-Stream-Id`.
     pub stream: Option<&'a str>,
-    /// Who the caller proved to be.
+    /// The authenticated principal.
     pub principal: Option<&'a Principal>,
 }
 
-/// A request that makes sense by itself.
+/// A request that has passed stateless validation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// Opens a stream; the answer is 200 whatever follows.
+    /// Opens a stream. The status is 200 even if the subscription then fails.
     Subscribe {
         /// The encoding of the events.
         codec: Codec,
-        /// Who subscribes; or why not, which the client is told by an ERROR event that ends the
-        /// stream.
+        /// The subscribing framework, or an error for the ERROR event that closes the stream.
         framework: Result<Box<FrameworkUpdate>, Arc<str>>,
     },
-    /// Anything else.
+    /// Any other call.
     Call(Received),
 }
 
@@ -85,35 +84,35 @@ pub struct Received {
 /// What a call asks for.
 #[derive(Clone, Debug, PartialEq)]
 enum Ask {
-    /// Something for the ledger.
+    /// A call for the ledger.
     Call(Call),
-    /// Nothing that has an effect here: it is answered like a call that has.
+    /// A call without effect, which still gets the normal response.
     Nothing,
 }
 
-/// What is known of the framework that a call names.
+/// The current state of the framework that a call names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Who it belongs to.
+    /// The principal that owns it.
     pub principal: Option<Principal>,
     /// Its stream; absent while it is disconnected.
     pub stream: Option<StreamId>,
 }
 
-/// A call that may go to the ledger.
+/// A call that has passed the checks of its sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admitted {
-    /// To be answered once it is committed.
+    /// The response follows the commit.
     Call(FrameworkCall),
-    /// To be answered with 202 at once.
+    /// The response is an immediate 202.
     Nothing,
 }
 
 /// Reads and validates a request.
 ///
 /// # Errors
-/// The first gate that it does not pass, in Mesos' order: method, type of the body, body, call,
-/// type of the answer, stream.
+/// The first failed check, in Mesos' order: method, content type, body, call, accepted type,
+/// stream.
 pub fn receive(head: &Head<'_>, body: &[u8]) -> Result<Request, Refusal> {
     if head.method != "POST" {
         return Err(Refusal::Method {
@@ -157,12 +156,12 @@ impl Received {
         &self.framework
     }
 
-    /// Which call it is.
+    /// The type of the call.
     pub fn kind(&self) -> Type {
         self.kind
     }
 
-    /// What it asks of the ledger, if anything.
+    /// The call for the ledger, if it has an effect.
     pub fn call_mut(&mut self) -> Option<&mut Call> {
         match &mut self.ask {
             Ok(Ask::Call(call)) => Some(call),
@@ -170,11 +169,11 @@ impl Received {
         }
     }
 
-    /// Compares the call with what is known of its framework; `None` is "nobody has that id".
+    /// Compares the call with its framework's state, which is `None` for an unknown id.
     ///
     /// # Errors
-    /// The first of: unknown framework, other principal, no stream at the moment, no stream given,
-    /// another stream, a call that this version does not serve.
+    /// The first of: unknown framework, wrong principal, disconnected framework, missing stream id,
+    /// wrong stream id, unsupported call.
     pub fn admit(
         self,
         standing: Option<&Standing>,
@@ -247,7 +246,7 @@ fn ask(call: wire::Call, principal: Option<&Principal>) -> Result<Ask, Refusal> 
             let (ids, filters) = (&decline.inverse_offer_ids, decline.filters.as_ref());
             Ask::Call(answer_inverse(ids, InverseAnswer::Decline, filters))
         }
-        // No allocator here looks at requests, as in Mesos.
+        // The allocator ignores resource requests, as in Mesos.
         Type::Request => Ask::Nothing,
         Type::Message => words(call.message.unwrap_or_default())?,
         Type::Shutdown => shutdown(&call.shutdown.unwrap_or_default()),
@@ -272,7 +271,8 @@ fn ask(call: wire::Call, principal: Option<&Principal>) -> Result<Ask, Refusal> 
     })
 }
 
-/// An agent and an executor there; none if nobody can have such ids, which makes the call void.
+/// Parses an agent id and an executor id. `None` if either is invalid, which makes the call a
+/// no-op.
 fn executor_on(
     agent: Option<&v1::AgentId>,
     executor: Option<&v1::ExecutorId>,
@@ -313,7 +313,7 @@ fn answer_inverse(ids: &[v1::OfferId], answer: InverseAnswer, given: Option<&v1:
     }
 }
 
-/// A call about roles; one that cannot be a role makes the whole call void.
+/// Parses a call about roles. One invalid role makes the whole call a no-op.
 fn of_roles(roles: &[String], call: impl FnOnce(BTreeSet<Role>) -> Call) -> Ask {
     let parsed: Result<BTreeSet<Role>, _> = roles.iter().map(|role| Role::new(role)).collect();
     parsed.map_or(Ask::Nothing, |roles| Ask::Call(call(roles)))
@@ -379,7 +379,8 @@ fn agent_name(id: &v1::AgentId) -> AgentName {
     }
 }
 
-/// What is no id of this cluster, as sent. One that is too long for any is cut: each task of a call is told of it.
+/// An id that is not of this cluster, as sent. An oversized one is truncated, because the error for
+/// each task of a call repeats it.
 fn foreign(text: &str) -> Arc<str> {
     Arc::from(&text[..text.floor_char_boundary(ID_BYTES)])
 }
@@ -388,7 +389,7 @@ fn not_negative(nanoseconds: i64) -> Duration {
     Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(0))
 }
 
-/// The filter of a call: 5 s where none is given or it makes no sense, at most 365 days.
+/// The filter of a call: 5 s if it is missing or invalid, and at most 365 days.
 fn filters(filters: Option<&v1::Filters>) -> Filters {
     let seconds = filters.and_then(|f| f.refuse_seconds);
     match seconds.filter(|seconds| *seconds >= 0.0) {

@@ -1,4 +1,4 @@
-//! In which networks a task is to be: Mesos' `NetworkInfo`, and what `DockerInfo` has in its place.
+//! Translates Mesos' `NetworkInfo`, and its equivalent in `DockerInfo`.
 
 use std::sync::Arc;
 
@@ -12,13 +12,13 @@ use crate::proto::v1::container_info::Type;
 use crate::proto::v1::container_info::docker_info::Network as Mode;
 use crate::proto::v1::network_info::Protocol;
 
-/// The name by which a task asks for none, as Docker calls it.
+/// Docker's name for "no network".
 const NONE: &str = "none";
 
-/// What a container asks for of networks.
+/// The network demands of a container.
 ///
 /// # Errors
-/// Something that contradicts itself, or more than a task can have.
+/// The settings are inconsistent, or exceed a limit.
 pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
     let mut networks: Vec<Network> = named(info).map(network).collect::<Result<_, _>>()?;
     if let Some(docker) = of_docker(info) {
@@ -55,7 +55,7 @@ pub fn demands(info: &v1::ContainerInfo) -> Result<Vec<Demand>, String> {
     Ok(found)
 }
 
-/// What it asks for of them that cannot be given.
+/// The first unsupported network feature that it requests.
 pub fn unsupported(info: &v1::ContainerInfo) -> Option<&'static str> {
     let chooses = |info: &v1::NetworkInfo| {
         let mut addresses = info.ip_addresses.iter();
@@ -74,7 +74,7 @@ pub fn unsupported(info: &v1::ContainerInfo) -> Option<&'static str> {
     }
 }
 
-/// What a Docker container says of its network.
+/// The `DockerInfo` that has a container's network settings.
 fn of_docker(info: &v1::ContainerInfo) -> Option<&v1::container_info::DockerInfo> {
     info.docker
         .as_ref()
@@ -103,7 +103,7 @@ fn network(info: &v1::NetworkInfo) -> Result<Network, String> {
     })
 }
 
-/// One port by each of its protocols, which are TCP if nothing is said.
+/// One port mapping for each protocol. The default is TCP.
 fn ports(host: u32, container: u32, protocols: Option<&str>) -> Result<Vec<PortMapping>, String> {
     let port = |number: u32| match u16::try_from(number) {
         Ok(number) if number > 0 => Ok(number),
@@ -169,10 +169,11 @@ fn hostname(name: &str) -> Result<Arc<str>, String> {
     }
 }
 
-/// Checks that the ports which lead to a task are among those that somebody holds for it: another task may have them.
+/// Checks that a task's host ports are among the resources in `held`. Any other port may belong to
+/// another task.
 ///
 /// # Errors
-/// The first that is not.
+/// The first port that is not.
 pub fn check_ports<'a>(
     spec: &TaskSpec,
     held: impl Iterator<Item = &'a Resources> + Clone,
@@ -191,17 +192,17 @@ pub fn check_ports<'a>(
         let mut held = held.clone();
         !held.any(|resources| holds(resources, port.host.into()))
     };
-    // Source: Mesos, of Docker containers.
+    // Source: Mesos, for Docker containers.
     match mappings(spec.networks()).find(is_lacking) {
         Some(port) => Err(format!("Port [ {} ] not included in resources", port.host)),
         None => Ok(()),
     }
 }
 
-/// The tasks of an executor that has no process are in its networks.
+/// Puts a task in the networks of its executor, for an executor without a process.
 ///
 /// # Errors
-/// One has others.
+/// The task requests its own networks.
 pub fn share(executor: &TaskSpec, task: &mut TaskSpec) -> Result<(), String> {
     let is_of_network = |demand: &&Demand| {
         matches!(

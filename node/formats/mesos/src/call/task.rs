@@ -1,8 +1,8 @@
-//! A task to launch: from Mesos' `TaskInfo` to our spec, or to the text of its TASK_ERROR.
+//! Translates Mesos' `TaskInfo` to a task spec, or to the message of its `TASK_ERROR`.
 //!
-//! The checks stand in Mesos' order and use its texts. Those that need the ledger (a duplicate id, the
-//! offer's agent, what is available) are the ledger's. What is well formed but cannot run yet is
-//! named in the spec, so that it is refused at launch and not dropped.
+//! The checks have Mesos' order and messages. The ledger does those that need its state: duplicate
+//! ids, the offer's agent and available resources. The spec lists valid but unsupported features,
+//! so that the launch is rejected instead of ignoring them.
 
 use std::sync::Arc;
 
@@ -39,8 +39,8 @@ pub fn launch(mut task: v1::TaskInfo, framework: &str) -> Launch {
     }
 }
 
-/// What was sent of a task that its agent runs, and its spec does not have, or not as listings show it. The rest would
-/// be there twice, in every master's memory and log.
+/// Encodes the fields of a command task that listings need and its spec lacks. Storing the rest
+/// would duplicate it in every master's memory and log.
 pub fn shown(task: v1::TaskInfo) -> Bytes {
     let shown = v1::TaskInfo {
         labels: task.labels,
@@ -75,7 +75,7 @@ pub fn all_invalid(tasks: &[v1::TaskInfo], why: &str) -> Vec<Launch> {
     refused.collect()
 }
 
-/// The same of a group.
+/// Like [`all_invalid`], for a task group.
 pub fn all_of_group(tasks: &[v1::TaskInfo], why: &str) -> Vec<Launch> {
     let why: Arc<str> = Arc::from(cut(why));
     let refused = tasks.iter().map(|task| Launch::InvalidGroup {
@@ -86,12 +86,12 @@ pub fn all_of_group(tasks: &[v1::TaskInfo], why: &str) -> Vec<Launch> {
     refused.collect()
 }
 
-/// A reason may quote what is long, and is told of each task.
+/// Truncates a reason, because it can quote long input and is repeated for each task.
 fn cut(why: &str) -> &str {
     &why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)]
 }
 
-/// The agent that the framework wrote into it.
+/// The agent that the task names.
 pub fn agent(task: &v1::TaskInfo) -> AgentName {
     match &task.agent_id {
         Some(id) => agent_name(id),
@@ -104,10 +104,10 @@ pub fn task_id(task: &v1::TaskInfo) -> &str {
     task.task_id.as_ref().map_or("", |id| id.value())
 }
 
-/// What it is, without what was sent, and the role that its resources were allocated to, where they say.
+/// The spec of a task without its raw message, and the allocation role of its resources, if set.
 ///
 /// # Errors
-/// The first thing that is wrong with it, as its TASK_ERROR says.
+/// The first validation error, as the message of its `TASK_ERROR`.
 pub fn spec(task: &v1::TaskInfo) -> Result<(TaskSpec, Option<Role>), String> {
     let id = id(task_id(task))?;
     let kill_grace = kill_grace(task)?;
@@ -160,14 +160,14 @@ pub fn spec(task: &v1::TaskInfo) -> Result<(TaskSpec, Option<Role>), String> {
     Ok((spec, role))
 }
 
-/// What it asks for beside its command.
+/// The demands of a task, except its command.
 fn demands(task: &v1::TaskInfo, limits: ResourceLimits) -> Result<Vec<Demand>, String> {
     let mut found = Vec::new();
     if limits != ResourceLimits::default() {
         found.push(Demand::ResourceLimits(limits));
     }
     if task.executor.is_some() {
-        // All else is the executor's to do.
+        // The executor implements everything else.
         return Ok(found);
     }
     if let Some(info) = &task.health_check {
@@ -199,10 +199,10 @@ fn demands(task: &v1::TaskInfo, limits: ResourceLimits) -> Result<Vec<Demand>, S
     Ok(found)
 }
 
-/// The rule for ids that a client chooses.
+/// Validates an id that a client has chosen.
 ///
 /// # Errors
-/// What is wrong with one, in the words of Mesos.
+/// Mesos' message for an invalid id.
 pub fn id(text: &str) -> Result<TaskId, String> {
     TaskId::new(text).map_err(|_| {
         let limit = shoal_api::limits::ID_BYTES;
@@ -252,10 +252,10 @@ fn task_resources(list: &[v1::Resource]) -> Result<(Resources, Option<Role>), St
     Ok((resources, role))
 }
 
-/// What a task or an executor holds, and the role that it is allocated to, if that is said.
+/// The resources of a task or an executor, and their allocation role, if set.
 ///
 /// # Errors
-/// What is wrong with it; `whose` begins the text.
+/// The resources are invalid. The message starts with `whose`.
 pub fn held(whose: &str, list: &[v1::Resource]) -> Result<(Resources, Option<Role>), String> {
     let invalid = |why: String| match resources::allocation_role(list) {
         Err(why) => format!("Invalid {} resources: {why}", whose.to_lowercase()),
@@ -266,10 +266,11 @@ pub fn held(whose: &str, list: &[v1::Resource]) -> Result<(Resources, Option<Rol
     Ok((resources, role.map_err(|why| invalid(why.to_string()))?))
 }
 
-/// A task or an executor takes a volume of an id once, and of one name what can be taken back, or what cannot.
+/// Checks that a task or an executor uses each volume id once, and does not mix revocable and
+/// non-revocable resources of one name.
 ///
 /// # Errors
-/// What it has twice; `whose` begins the text.
+/// The conflict. The message starts with `whose`.
 pub fn mixes(whose: &str, resources: &Resources) -> Result<(), String> {
     if resources.is_plain() {
         return Ok(());
@@ -330,7 +331,7 @@ fn limits(task: &v1::TaskInfo, resources: &Resources) -> Result<ResourceLimits, 
                 "The {lower} limit must be greater than or equal to the {lower} request"
             ));
         }
-        // More than can be counted is as good as everything.
+        // A limit beyond the range of amounts counts as infinite.
         let most = Amount::from_f64(value).map_or(Ceiling::Infinite, Ceiling::Amount);
         match name == "cpus" {
             true => found.cpus = Some(most),
@@ -340,7 +341,7 @@ fn limits(task: &v1::TaskInfo, resources: &Resources) -> Result<ResourceLimits, 
     Ok(found)
 }
 
-/// Everything that the task asks for and this version cannot give.
+/// Describes the unsupported features that the task requests.
 fn unsupported_text(task: &v1::TaskInfo) -> Option<Arc<String>> {
     if task.executor.is_some() {
         return None;

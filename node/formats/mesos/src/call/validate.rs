@@ -1,7 +1,7 @@
-//! What a call must contain, whoever sends it.
+//! The stateless validation of scheduler calls.
 //!
-//! The order of the checks and their texts are those of Mesos; required fields were checked when the
-//! body was read.
+//! The checks have Mesos' order and messages. Required fields were checked when the body was
+//! decoded.
 
 use shoal_api::Principal;
 
@@ -13,10 +13,10 @@ use crate::refusal::Refusal;
 /// Bytes of the id of a status update.
 const UUID_BYTES: usize = 16;
 
-/// Checks a call by itself.
+/// Validates a call.
 ///
 /// # Errors
-/// [`Refusal::Invalid`] with the first thing that is wrong.
+/// [`Refusal::Invalid`] with the first validation error.
 pub fn call(call: &wire::Call, principal: Option<&Principal>) -> Result<(), Refusal> {
     let Some(kind) = call.r#type.and_then(|number| Type::try_from(number).ok()) else {
         return Err(absent("type"));
@@ -60,7 +60,7 @@ fn absent(name: &str) -> Refusal {
     Refusal::Invalid(format!("Expecting '{name}' to be present"))
 }
 
-/// The field that a call of this kind needs, and whether it is there.
+/// The field that a call of this type requires, and whether it is present.
 fn payload(call: &wire::Call, kind: Type) -> (&'static str, bool) {
     match kind {
         Type::Unknown | Type::Teardown | Type::Revive | Type::Suppress => ("type", true),

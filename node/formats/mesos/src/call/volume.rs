@@ -1,4 +1,4 @@
-//! What a task finds at paths of its own: Mesos' `Volume`, and what of it can be had.
+//! Translates Mesos' `Volume` to a task's mounts.
 
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use crate::proto::v1::mount_propagation::Mode as Propagation;
 use crate::proto::v1::volume::Mode;
 use crate::proto::v1::volume::source::sandbox_path::Type as PathType;
 
-/// All of them that can be had.
+/// The mounts of all supported volumes.
 ///
 /// # Errors
-/// One that has no place, or leaves its sandbox.
+/// A volume lacks its path, or escapes its sandbox.
 pub fn mounts(volumes: &[v1::Volume]) -> Result<Vec<Mounted>, String> {
     let mut found = Vec::new();
     for volume in volumes {
@@ -34,9 +34,9 @@ pub fn mounts(volumes: &[v1::Volume]) -> Result<Vec<Mounted>, String> {
     Ok(found)
 }
 
-/// Whether all of them can be had.
+/// Whether all volumes are supported.
 pub fn are_supported(volumes: &[v1::Volume]) -> bool {
-    // What is wrong with one is told by another check.
+    // Another check reports an invalid volume.
     let unknown = |volume: &v1::Volume| matches!(mount(volume), Ok(None));
     !volumes.iter().any(unknown)
 }
@@ -45,7 +45,7 @@ fn is_plain(part: &str) -> bool {
     !matches!(part, "" | "." | "..") && !part.contains('\0')
 }
 
-/// What is there; nothing if that cannot be had.
+/// The source of a volume. `None` if it is unsupported.
 fn mount(volume: &v1::Volume) -> Result<Option<Mount>, String> {
     if let Some(path) = &volume.host_path {
         return path_of(path).map(Some);
@@ -75,7 +75,7 @@ fn mount(volume: &v1::Volume) -> Result<Option<Mount>, String> {
     source.docker_volume.as_ref().map_or(Ok(None), memory)
 }
 
-/// Mesos has one field for paths of the machine and of the sandbox.
+/// Mesos has one field for both host paths and sandbox paths.
 fn path_of(path: &str) -> Result<Mount, String> {
     match path.starts_with('/') {
         true => Ok(Mount::Host(Arc::from(path))),
@@ -90,7 +90,8 @@ fn inside(path: &str) -> Result<Mount, String> {
     }
 }
 
-/// Mesos has no volumes in memory, but Docker's, whose driver `local` takes the options of mount(8) for them.
+/// Parses a tmpfs volume. Mesos has none, but Docker's `local` volume driver accepts the options of
+/// mount(8) for one.
 fn memory(volume: &v1::volume::source::DockerVolume) -> Result<Option<Mount>, String> {
     let options = volume.driver_options.as_ref();
     let option = |name: &str| {
@@ -108,7 +109,7 @@ fn memory(volume: &v1::volume::source::DockerVolume) -> Result<Option<Mount>, St
     Ok(Some(Mount::Memory(size.transpose()?)))
 }
 
-/// As tmpfs(5) writes them.
+/// Parses a size in the syntax of tmpfs(5).
 fn bytes(text: &str) -> Option<u64> {
     let lower = text.to_lowercase();
     let units = [("k", 10), ("m", 20), ("g", 30), ("", 0)];
@@ -118,7 +119,7 @@ fn bytes(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(1 << shift)
 }
 
-/// The same without what is secret, for whoever looks at a task.
+/// A container without its secrets, for listings.
 pub fn without_secrets(mut info: v1::ContainerInfo) -> v1::ContainerInfo {
     super::image::hide_login(&mut info);
     let sources = info

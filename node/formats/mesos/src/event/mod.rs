@@ -1,7 +1,7 @@
-//! The scheduler API's events: from our notices to records of a framework's stream.
+//! Encodes the ledger's notices as events on a framework's stream.
 //!
-//! A notice is encoded once; the bytes are shared from then on. Which notices a framework gets, and
-//! when, is decided by the ledger and by the master that holds the stream.
+//! A notice is encoded once, and its bytes are then shared. The ledger and the master that holds
+//! the stream decide which notices a framework gets, and when.
 
 mod network;
 mod status;
@@ -32,10 +32,10 @@ use crate::proto::v1::value::Type as ValueType;
 use crate::record_io;
 use crate::resources::{self, Dialect};
 
-/// Seconds between two heartbeats, as SUBSCRIBED tells. Source: Mesos.
+/// The seconds between two heartbeats, as reported in SUBSCRIBED. Source: Mesos.
 pub const HEARTBEAT_SECONDS: f64 = 15.0;
 
-/// How a framework's stream is written.
+/// The encoding and the dialect of a framework's stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Audience {
     /// The encoding.
@@ -45,7 +45,7 @@ pub struct Audience {
 }
 
 impl Audience {
-    /// The audience that a framework is.
+    /// The settings for a framework, from its capabilities.
     pub fn new(framework: &FrameworkInfo, codec: Codec) -> Audience {
         Audience {
             codec,
@@ -57,7 +57,7 @@ impl Audience {
     }
 }
 
-/// What events tell besides the notice itself.
+/// The context that events need besides the notice.
 pub trait Surroundings {
     /// The master that writes the stream.
     fn master(&self) -> &Master;
@@ -71,7 +71,7 @@ pub trait Surroundings {
     }
 }
 
-/// A notice as a record, with its length in front; none of what the framework is not told.
+/// Encodes a notice as a length-prefixed record. `None` if the framework gets no event for it.
 pub fn record(notice: &Notice, audience: Audience, around: &dyn Surroundings) -> Option<Bytes> {
     let event = event(notice, audience.dialect, around)?;
     Some(frame(&event, audience.codec))
@@ -86,7 +86,7 @@ fn frame(event: &wire::Event, codec: Codec) -> Bytes {
     record_io::frame(&codec.encode(event))
 }
 
-/// A notice as a message; none of what the framework is not told.
+/// Converts a notice to an event. `None` if the framework gets no event for it.
 pub fn event(notice: &Notice, dialect: Dialect, around: &dyn Surroundings) -> Option<wire::Event> {
     let scheme = around.scheme();
     Some(match notice {
@@ -180,7 +180,7 @@ fn subscribed(framework: &FrameworkId, master: &Master) -> wire::Event {
     }
 }
 
-/// The end of an agent, or of an executor on it.
+/// The FAILURE event for a lost agent, or for a terminated executor on it.
 fn failure(agent: &AgentId, executor: Option<&ExecutorId>, status: Option<i32>) -> wire::Event {
     wire::Event {
         failure: Some(event::Failure {
@@ -241,7 +241,7 @@ fn executor_id(executor: &ExecutorId) -> v1::ExecutorId {
     }
 }
 
-/// The end of a process as wait(2) tells it.
+/// The exit of a process as a wait(2) status.
 pub(crate) fn wait_status(exit: Exit) -> i32 {
     match exit {
         Exit::Code(code) => i32::from(code) << 8,
@@ -303,7 +303,7 @@ pub fn inverse_offer(offer: &InverseOffer, scheme: &str) -> v1::InverseOffer {
     }
 }
 
-/// Where an agent's API is.
+/// The URL of an agent's API.
 fn url(scheme: &str, http: &HostPort) -> v1::Url {
     v1::Url {
         scheme: Some(scheme.to_owned()),

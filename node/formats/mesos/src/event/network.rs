@@ -1,4 +1,4 @@
-//! Where a task is found: Mesos' `NetworkInfo`, by which its frameworks and name servers know it.
+//! Renders a task's addresses as Mesos' `NetworkInfo`, for frameworks and name servers.
 
 use std::net::IpAddr;
 

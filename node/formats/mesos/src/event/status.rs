@@ -1,4 +1,4 @@
-//! A task's status: from ours to Mesos'.
+//! Converts a task's status to Mesos' `TaskStatus`.
 //!
 //! A task's container is its sandbox, with the process in it.
 
@@ -22,8 +22,8 @@ use crate::resources;
 
 /// The message of a status.
 ///
-/// A command task is its own executor, so its reports carry its id as the executor's; what a master
-/// says of itself names none.
+/// A command task is its own executor, so its updates have its id as the executor id. Updates that
+/// a master generates have none.
 pub fn status(status: &TaskStatus, around: &dyn Surroundings) -> v1::TaskStatus {
     let address = match &status.agent {
         Some(AgentName::Id(agent)) => around.address_of(agent),
@@ -77,7 +77,8 @@ pub fn status_at(status: &TaskStatus, address: Option<IpAddr>) -> v1::TaskStatus
     }
 }
 
-/// The executor of what an agent reports. Of its own tasks an executor says it, or does not.
+/// The executor id for an update from an agent. A custom executor sets or omits it in its own
+/// updates.
 fn executor_id(status: &TaskStatus) -> Option<v1::ExecutorId> {
     let name = match status.source.without_pid() {
         Source::Master | Source::Told(_) => return None,
@@ -98,7 +99,8 @@ fn executor_id(status: &TaskStatus) -> Option<v1::ExecutorId> {
     Some(v1::ExecutorId { value: Some(name) })
 }
 
-/// What an executor says of its container counts, and its agent adds what it leaves out.
+/// Merges two container statuses. The executor's fields take precedence, and the agent's fill the
+/// gaps.
 fn merged(
     told: Option<v1::ContainerStatus>,
     known: Option<v1::ContainerStatus>,
@@ -114,7 +116,7 @@ fn merged(
     Some(told)
 }
 
-/// Of a task that was at a limit: what it had used of memory, what it may take of the disk, and the port that it took.
+/// The limit that a task has violated: its memory usage, its disk quota, or the port that it bound.
 fn limitation(reason: Reason) -> Option<v1::TaskResourceLimitation> {
     let (name, value) = if let Reason::ContainerLimitationMemory(used) = reason {
         ("mem", Value::Scalar(used))
@@ -131,7 +133,7 @@ fn limitation(reason: Reason) -> Option<v1::TaskResourceLimitation> {
     })
 }
 
-/// What a check found; of one without a result only its type and an empty part are said.
+/// The result of a check. Without a result, it has only the type and an empty part.
 fn check_status(found: Found) -> v1::CheckStatusInfo {
     use v1::check_status_info::{Command, Http, Tcp};
     let mut info = v1::CheckStatusInfo::default();
@@ -163,7 +165,7 @@ fn agent_id(agent: &AgentName) -> v1::AgentId {
     }
 }
 
-/// The text of a status: its own, else how the process ended.
+/// The message of a status, or else a description of the process' exit.
 fn message(status: &TaskStatus) -> String {
     match status.exit {
         Some(exit) if status.message.is_empty() => ended(exit),
@@ -171,7 +173,7 @@ fn message(status: &TaskStatus) -> String {
     }
 }
 
-/// How a process ended, in the words of Mesos.
+/// Describes the exit of a process with Mesos' message.
 pub fn ended(exit: Exit) -> String {
     match exit {
         Exit::Code(code) => format!("Command exited with status {code}"),
@@ -218,7 +220,7 @@ fn container(status: &TaskStatus, address: Option<IpAddr>) -> Option<v1::Contain
     })
 }
 
-/// What a task has used. Mesos has no such field.
+/// A task's resource usage. Mesos has no such field.
 pub fn usage(used: &Used) -> v1::container_status::Usage {
     let seconds = |time: Option<Duration>| time.as_ref().map(Duration::as_secs_f64);
     v1::container_status::Usage {
@@ -234,7 +236,7 @@ pub fn usage(used: &Used) -> v1::container_status::Usage {
     }
 }
 
-/// Whether who says that a task is in this state tells of its container, too.
+/// Whether an update with this state and source includes a container status.
 pub fn has_container(state: TaskState, source: &Source) -> bool {
     match state {
         TaskState::Starting | TaskState::Running | TaskState::Killing => true,
@@ -260,8 +262,8 @@ pub fn has_container(state: TaskState, source: &Source) -> bool {
     }
 }
 
-/// A container in these networks, or else in that of its agent with this address; within that of its executor, unless
-/// they are one.
+/// The status of a container in these networks, or else at its agent's address. Its parent is the
+/// executor's container, unless they are the same.
 pub fn container_status(
     id: ContainerId,
     executor: Option<ContainerId>,

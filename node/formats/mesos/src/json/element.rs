@@ -1,4 +1,4 @@
-//! The kinds of values, and what JSON each of them is made from.
+//! The types of field values, and the JSON that each accepts.
 
 use std::marker::PhantomData;
 
@@ -11,7 +11,7 @@ use super::{Message, Names};
 use crate::duration;
 use crate::proto::v1::master::call::GracePeriod;
 
-/// `true`, `false`, or one of them as a text.
+/// `true` or `false`, optionally as a string.
 #[derive(Debug)]
 pub struct Boolean;
 
@@ -31,7 +31,7 @@ impl Element for Boolean {
     }
 }
 
-/// A number that fits the width, or one as a text; decimals are cut off.
+/// A number in the type's range, optionally as a string. A fraction is truncated.
 #[derive(Debug)]
 pub struct Integer<T>(PhantomData<T>);
 
@@ -58,7 +58,7 @@ impl<T: TryFrom<i128>> Element for Integer<T> {
     }
 }
 
-/// A finite number, one as a text, or `"Infinity"` and `"-Infinity"`.
+/// A finite number, optionally as a string, or `"Infinity"` or `"-Infinity"`.
 #[derive(Debug)]
 pub struct Double;
 
@@ -82,7 +82,7 @@ impl Element for Double {
     }
 }
 
-/// A text.
+/// A string.
 #[derive(Debug)]
 pub struct Text;
 
@@ -94,7 +94,8 @@ impl Element for Text {
     }
 }
 
-/// Bytes, as a text in standard base64. As in Mesos, whitespace is skipped and the data ends at the first `=`.
+/// Bytes, as a string in standard base64. As in Mesos, whitespace is skipped and the data ends at
+/// the first `=`.
 #[derive(Debug)]
 pub struct Base64;
 
@@ -128,8 +129,7 @@ impl Element for Base64 {
     }
 }
 
-/// The value of an enum by its name or its number; where the field is optional, one that does not
-/// exist is "unset".
+/// An enum value, by name or number. In an optional field, an unknown value counts as unset.
 #[derive(Debug)]
 pub struct Named<N>(PhantomData<N>);
 
@@ -153,7 +153,7 @@ pub struct Object<M>(PhantomData<M>);
 impl<M: Message> Element for Object<M> {
     type Out = M;
 
-    /// A duration may be a text.
+    /// A duration may be a string.
     fn text<E: Error>(place: Place, value: &str) -> Result<Option<M>, E> {
         if M::NAME != GracePeriod::NAME {
             return Err(read::unexpected(place, "string"));

@@ -11,7 +11,7 @@ pub struct Missing {
 }
 
 impl Missing {
-    /// The field of that name is absent from the message that was entered last.
+    /// Records that a field of the current message is absent.
     pub fn absent(&mut self, name: &str) {
         if self.found.len() == limits::MISSING_FIELDS {
             return;
@@ -30,12 +30,12 @@ impl Missing {
         self.found.push(text);
     }
 
-    /// Goes into the message of a field, or of an item of a list.
+    /// Enters the message in a field, or in an item of a list.
     pub fn enter(&mut self, name: &'static str, index: Option<usize>) {
         self.path.push((name, index));
     }
 
-    /// Comes out again.
+    /// Returns to the enclosing message.
     pub fn leave(&mut self) {
         self.path.pop();
     }

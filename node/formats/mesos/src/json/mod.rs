@@ -1,11 +1,13 @@
-//! JSON as Mesos writes and reads it.
+//! Mesos' JSON encoding.
 //!
-//! The generated code says what each message's fields are; [`mod@write`] and [`mod@read`] are the rules they
-//! share. Source: `jsonify` and `json::parse` of Mesos, as a client sees them: proto names in
-//! declaration order, enums by name, 64-bit numbers as numbers, bytes as base64, an unset field with
-//! a default written unless it is deprecated; on reading, unknown fields are skipped, null is unset,
-//! numbers and booleans may be texts, and a single value is a list of one.
-//! Ours: two equal keys are refused.
+//! The generated code lists each message's fields; [`mod@write`] and [`mod@read`] have the shared
+//! rules. Source: the observable behaviour of Mesos' `jsonify` and `json::parse`.
+//!
+//! Output has proto names in declaration order, enums by name, 64-bit integers as numbers and bytes
+//! as base64. An unset field with a default is written unless it is deprecated.
+//!
+//! In input, unknown fields are skipped, null means unset, numbers and booleans may be strings, and
+//! a single value is a list of one. Unlike Mesos, Shoal rejects duplicate keys.
 
 pub mod element;
 pub mod missing;
@@ -27,10 +29,10 @@ pub trait Message: prost::Message + Default {
     /// The number of the field with that name in JSON; 0 if there is none.
     fn field(name: &str) -> u32;
 
-    /// Takes the value of a field from an object.
+    /// Reads the value of a field from an object.
     ///
     /// # Errors
-    /// The value does not fit the field; the message is then to be thrown away.
+    /// The value does not fit the field. The caller must discard the message.
     fn read<'de, A: serde::de::MapAccess<'de>>(
         &mut self,
         field: u32,

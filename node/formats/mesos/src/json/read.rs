@@ -1,6 +1,7 @@
-//! The reading half: one visitor for all values; what the field holds decides, in [`super::element`].
+//! The JSON reader. One visitor handles all values, and [`super::element`] converts them by field
+//! type.
 //!
-//! Depth is bounded by the parser (128 levels), size by whoever hands the body in.
+//! The parser limits the depth to 128 levels. The caller limits the size.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +19,7 @@ pub use super::element::{Base64, Boolean, Double, Integer, Named, Object, Text};
 /// Bytes of a key that an error repeats. Ours.
 const KEY_SHOWN: usize = 128;
 
-/// Where a value stands.
+/// The field that a value belongs to.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     /// The name of the field.
@@ -27,8 +28,8 @@ pub struct Place {
     pub required: bool,
 }
 
-/// How the value of a field is made from each kind of JSON value. What a kind does not provide is
-/// refused in Mesos' words. `None` is "as if unset".
+/// Converts each kind of JSON value to a field's value. An unsupported kind is rejected with Mesos'
+/// message. `None` means unset.
 pub trait Element {
     /// The value of the field.
     type Out;
@@ -43,7 +44,7 @@ pub trait Element {
         Err(unexpected(place, "number"))
     }
 
-    /// From a text.
+    /// From a string.
     fn text<E: Error>(place: Place, _value: &str) -> Result<Option<Self::Out>, E> {
         Err(unexpected(place, "string"))
     }
@@ -57,7 +58,7 @@ pub trait Element {
     }
 }
 
-/// A number as it stood in JSON.
+/// A JSON number.
 #[derive(Clone, Copy, Debug)]
 pub enum Number {
     /// Not negative.
@@ -75,7 +76,7 @@ pub(super) fn unexpected<E: Error>(place: Place, kind: &str) -> E {
     ))
 }
 
-/// Takes one value and forgets it.
+/// Reads and discards one value.
 ///
 /// # Errors
 /// It is not JSON, or is nested too deeply.
@@ -138,7 +139,7 @@ impl<'de> Visitor<'de> for Skipped {
     }
 }
 
-/// Takes the value of a field that may be absent; an unknown enum name makes it so.
+/// Reads an optional field. An unknown enum name counts as absent.
 ///
 /// # Errors
 /// The value does not fit.
@@ -149,7 +150,7 @@ pub fn optional<'de, T: Element, A: MapAccess<'de>>(
     map.next_value_seed(One::<T>::new(field, false))
 }
 
-/// Takes the value of a field that must be there; an unknown enum name is refused.
+/// Reads a required field. An unknown enum name is rejected.
 ///
 /// # Errors
 /// The value does not fit.
@@ -160,8 +161,8 @@ pub fn required<'de, T: Element, A: MapAccess<'de>>(
     map.next_value_seed(One::<T>::new(field, true))
 }
 
-/// Takes a repeated field. As in Mesos, a single value is a list of one, nested arrays are flattened, and nulls are
-/// left out.
+/// Reads a repeated field. As in Mesos, a single value is a list of one, nested arrays are
+/// flattened, and nulls are skipped.
 ///
 /// # Errors
 /// An item does not fit.
@@ -174,10 +175,10 @@ pub fn list<'de, T: Element, A: MapAccess<'de>>(
     Ok(items)
 }
 
-/// Takes an object as a map; entries that are null are left out.
+/// Reads an object as a map, and skips null entries.
 ///
 /// # Errors
-/// It is no object, a value does not fit, or a key stands twice.
+/// It is not an object, a value does not fit, or a key is duplicated.
 pub fn map<'de, T: Element, A: MapAccess<'de>>(
     map: &mut A,
     field: &'static str,
@@ -185,7 +186,7 @@ pub fn map<'de, T: Element, A: MapAccess<'de>>(
     map.next_value_seed(Entries::<T>(One::new(field, false)))
 }
 
-/// Takes a whole message; what is no object is refused.
+/// Reads a whole message, which must be an object.
 ///
 /// # Errors
 /// It is not JSON, or a value does not fit.
@@ -394,10 +395,10 @@ impl<'de, M: Message> Visitor<'de> for Whole<M> {
     }
 }
 
-/// Takes the fields of an object.
+/// Reads the fields of an object.
 ///
 /// # Errors
-/// A value does not fit, or a field stands twice.
+/// A value does not fit, or a field is duplicated.
 pub fn fields<'de, M: Message, A: MapAccess<'de>>(mut map: A) -> Result<M, A::Error> {
     let mut message = M::default();
     let mut seen = Seen::default();
@@ -407,7 +408,8 @@ pub fn fields<'de, M: Message, A: MapAccess<'de>>(mut map: A) -> Result<M, A::Er
     Ok(message)
 }
 
-/// Mesos takes the last of two equal keys. Whoever checks a call on its way here may have taken the first.
+/// Rejects a duplicate key. Mesos uses the last one, but a proxy that checks the call may have used
+/// the first.
 fn twice<E: Error>(key: &str) -> E {
     let key = &key[..key.floor_char_boundary(KEY_SHOWN)];
     E::custom(format_args!(
@@ -420,16 +422,16 @@ fn not_a_string<E: Error>(expected: &dyn Expected) -> E {
     E::invalid_type(Unexpected::Other("string"), expected)
 }
 
-/// The fields that an object has had, by their numbers.
+/// The numbers of the fields that an object has had so far.
 #[derive(Default)]
 struct Seen {
     low: u64,
-    /// Few messages have any.
+    /// The numbers beyond the bit set. Few messages have any.
     high: Vec<u32>,
 }
 
 impl Seen {
-    /// Takes note of one; false if it is not the first time.
+    /// Records a field. Returns false for a duplicate.
     fn add(&mut self, field: u32) -> bool {
         let Some(bit) = 1_u64.checked_shl(field) else {
             let is_new = !self.high.contains(&field);
@@ -442,7 +444,7 @@ impl Seen {
     }
 }
 
-/// A key, as the number of the field; no text is copied for it.
+/// Reads a key as its field number, without copying the string.
 struct Key<'a, M>(&'a mut Seen, PhantomData<M>);
 
 impl<'de, M: Message> DeserializeSeed<'de> for Key<'_, M> {
@@ -462,7 +464,7 @@ impl<M: Message> Visitor<'_> for Key<'_, M> {
 
     fn visit_str<E: Error>(self, name: &str) -> Result<u32, E> {
         match M::field(name) {
-            // What is unknown is skipped, however often.
+            // Unknown keys are skipped, even if they are repeated.
             field if field == 0 || self.0.add(field) => Ok(field),
             _ => Err(twice(name)),
         }

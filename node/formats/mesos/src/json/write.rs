@@ -1,4 +1,4 @@
-//! The writing half: appends to a buffer, never fails.
+//! The JSON writer. It appends to a buffer, and never fails.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::Names;
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
-/// An object being written: puts the commas.
+/// Writes an object, and inserts the commas.
 #[derive(Debug)]
 pub struct Object<'a> {
     out: &'a mut Vec<u8>,
@@ -61,8 +61,8 @@ pub fn integer(out: &mut Vec<u8>, value: impl itoa::Integer) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-/// The shortest text that reads back as the same double, always with a point or an exponent; what is
-/// not finite is a quoted word.
+/// The shortest string that parses to the same double, always with a point or an exponent. A
+/// non-finite value is a quoted word.
 pub fn double(out: &mut Vec<u8>, value: f64) {
     if value.is_finite() {
         serde_json::to_writer(out, &value).expect("a buffer takes every number");
@@ -78,14 +78,14 @@ pub fn double(out: &mut Vec<u8>, value: f64) {
     self::word(out, word);
 }
 
-/// A text that is known to need no escapes.
+/// A string that is known to need no escapes.
 pub fn word(out: &mut Vec<u8>, word: &str) {
     out.push(b'"');
     out.extend_from_slice(word.as_bytes());
     out.push(b'"');
 }
 
-/// A text, escaped where it must be.
+/// A string, with escapes.
 pub fn text(out: &mut Vec<u8>, text: &str) {
     out.reserve(text.len() + 2);
     out.push(b'"');
@@ -134,7 +134,7 @@ pub fn bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
 }
 
-/// The name of an enum's value; a number that has none stands for itself.
+/// The name of an enum value, or its number if it has no name.
 pub fn named<E: Names>(out: &mut Vec<u8>, number: i32) {
     match E::name(number) {
         Some(name) => word(out, name),

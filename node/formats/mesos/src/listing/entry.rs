@@ -1,4 +1,4 @@
-//! One agent, framework, task or offer as version 0 lists it.
+//! Writes one agent, framework, task or offer for a v0 listing.
 
 use prost::Message as _;
 use shoal_api::offer::Offer;
@@ -23,7 +23,7 @@ pub fn agent(out: &mut Stream<'_>, agent: &AgentEntry<'_>) {
     object.end();
 }
 
-/// An agent with its resources in the form of version 1 too, as an item.
+/// An agent with its resources in the v1 form too, as an item.
 pub fn agent_in_full(out: &mut Stream<'_>, agent: &AgentEntry<'_>) {
     let mut object = write::Object::new(out.item());
     push_agent(&mut object, agent);
@@ -51,7 +51,7 @@ pub fn agent_in_full(out: &mut Stream<'_>, agent: &AgentEntry<'_>) {
     object.end();
 }
 
-/// What both forms of an agent begin with.
+/// Writes the fields that both forms of an agent share.
 pub fn push_agent(object: &mut write::Object<'_>, agent: &AgentEntry<'_>) {
     let AgentEntry { info, .. } = agent;
     write::text(object.field(",\"id\":"), &agent.id.to_string());
@@ -171,7 +171,7 @@ fn push_executor(out: &mut Stream<'_>, entry: &TaskEntry<'_>) {
     out.close('}');
 }
 
-/// What every form of a framework begins with.
+/// Writes the fields that all forms of a framework share.
 pub fn push_summary(out: &mut Stream<'_>, framework: &FrameworkEntry<'_>, details: &call::Details) {
     let FrameworkEntry { info, .. } = framework;
     write::text(out.key("id"), framework.id.as_str());
@@ -216,7 +216,7 @@ fn push_framework(out: &mut Stream<'_>, framework: &FrameworkEntry<'_>, details:
     push_roles(out, info);
 }
 
-/// `roles`, or the one `role` of a framework that knows no more.
+/// `roles`, or `role` for a framework without the `MULTI_ROLE` capability.
 pub fn push_roles(out: &mut Stream<'_>, info: &FrameworkInfo) {
     if info.can(Capability::MultiRole) {
         let roles: Vec<&str> = info.roles.iter().map(|role| role.as_str()).collect();
@@ -256,7 +256,7 @@ fn push_offer(out: &mut Stream<'_>, offer: &Offer) {
     object.end();
 }
 
-/// A task, as an item. Of a command task no executor is told.
+/// A task, as an item. A command task has no executor id.
 pub fn task(out: &mut Stream<'_>, task: &TaskEntry<'_>) {
     let TaskEntry { spec, .. } = task;
     let mut object = write::Object::new(out.item());

@@ -1,8 +1,8 @@
-//! The read side of version 0 that tools still use: `/version`, `/flags`, `/state` and the smaller
-//! listings of a master.
+//! The v0 read endpoints that tools still use: `/version`, `/flags`, `/state` and a master's
+//! smaller listings.
 //!
-//! What is listed comes from a [`Source`], which the node fills from the ledger; the text leaves in
-//! pieces as it is written. What the same things look like in version 1 is [`crate::operator`]'s.
+//! The data comes from a [`Source`], which the node implements over the ledger. The output is
+//! streamed in chunks. [`crate::operator`] has the v1 equivalents.
 
 pub(crate) mod entry;
 mod registry;
@@ -40,12 +40,12 @@ use crate::proto::v1;
 use crate::resources;
 use stream::Stream;
 
-/// From what the software was built; texts may be empty.
+/// Build information. Its strings may be empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Build<'a> {
-    /// As people read it.
+    /// The build date, formatted.
     pub date: &'a str,
-    /// The same moment.
+    /// The build date, as a timestamp.
     pub time: Timestamp,
     /// The branch of the source.
     pub branch: &'a str,
@@ -53,22 +53,22 @@ pub struct Build<'a> {
     pub sha: &'a str,
 }
 
-/// The master that answers, and what it knows of its cluster.
+/// The responding master, and its view of the cluster.
 #[derive(Clone, Debug)]
 pub struct Identity<'a> {
-    /// Who answers.
+    /// The responding master.
     pub master: Master,
-    /// Who leads, if anybody does.
+    /// The leader, if there is one.
     pub leader: Option<Master>,
     /// The cluster's name; may be empty, and is then left out.
     pub cluster: &'a str,
     /// When the answering process started.
     pub started: Timestamp,
-    /// When the leader's did, as far as it is known.
+    /// When the leader's process started, if known.
     pub leader_started: Option<Timestamp>,
     /// When the leader was elected.
     pub elected: Option<Timestamp>,
-    /// How the node was configured, in order of name; left out if there is nothing.
+    /// The node's settings, sorted by name. They are omitted if empty.
     pub flags: &'a [(&'a str, String)],
     /// Its build.
     pub build: Build<'a>,
@@ -77,11 +77,11 @@ pub struct Identity<'a> {
 /// Whether an agent has a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It has one.
+    /// It has a session.
     Connected,
-    /// It may come back soon.
+    /// It has no session, but its lease is still valid.
     Disconnected,
-    /// Its lease ended; it is counted and not listed.
+    /// Its lease has expired. It is counted, but not listed.
     Unreachable,
 }
 
@@ -90,7 +90,7 @@ pub enum Presence {
 pub struct AgentEntry<'a> {
     /// Its id.
     pub id: AgentId,
-    /// What it is and has.
+    /// Its description and resources.
     pub info: &'a AgentInfo,
     /// Whether it has a session.
     pub presence: Presence,
@@ -100,18 +100,18 @@ pub struct AgentEntry<'a> {
     pub reregistered: Option<Timestamp>,
     /// Whether it takes no new work.
     pub deactivated: bool,
-    /// How far it is drained, if it is.
+    /// Its drain, if it has one.
     pub drain: Option<DrainEntry>,
-    /// What its tasks hold.
+    /// The resources allocated to its tasks.
     pub used: Allocations,
-    /// What is offered to frameworks.
+    /// The resources offered to frameworks.
     pub offered: Allocations,
-    /// Roles that may not be named: what is theirs counts in sums only.
+    /// The roles that are hidden from the caller. Their resources count only in totals.
     pub hidden: BTreeSet<Role>,
 }
 
 impl AgentEntry<'_> {
-    /// What it has, without what is reserved for a role that may not be named.
+    /// Its resources, except those reserved for hidden roles.
     pub fn shown_resources(&self) -> Cow<'_, Resources> {
         if self.hidden.is_empty() {
             return Cow::Borrowed(&self.info.resources);
@@ -121,7 +121,7 @@ impl AgentEntry<'_> {
         Cow::Owned(self.info.resources.filter(is_shown))
     }
 
-    /// What is used or offered in the name of roles that may be named.
+    /// The allocations in `of`, except those of hidden roles.
     pub fn shown_allocations(&self, of: &Allocations) -> Vec<v1::Resource> {
         let is_hidden = |role: &str| self.hidden.iter().any(|hidden| hidden.as_str() == role);
         let mut list = resources::of_roles(of);
@@ -141,11 +141,11 @@ impl AgentEntry<'_> {
 /// The draining of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DrainEntry {
-    /// Whether it is empty.
+    /// Whether the drain is complete.
     pub is_over: bool,
-    /// At most so much between TERM and KILL.
+    /// The maximum time between TERM and KILL.
     pub grace: Option<Duration>,
-    /// It is gone as soon as it is empty.
+    /// Whether the agent is marked as gone once it is empty.
     pub mark_gone: bool,
     /// When it began.
     pub since: Timestamp,
@@ -158,28 +158,28 @@ pub struct FrameworkEntry<'a> {
     pub id: &'a FrameworkId,
     /// As subscribed.
     pub info: &'a FrameworkInfo,
-    /// Of which agents it wants offers.
+    /// Its offer constraints.
     pub constraints: &'a [RoleConstraints],
     /// Whether it has a stream.
     pub connected: bool,
-    /// Of its first subscription.
+    /// The time of its first subscription.
     pub registered: Timestamp,
-    /// Of its newest subscription, if it is not its first.
+    /// The time of its latest subscription, if it has resubscribed.
     pub reregistered: Option<Timestamp>,
     /// When it was removed, if it was.
     pub unregistered: Option<Timestamp>,
-    /// What its tasks hold.
+    /// The resources allocated to its tasks.
     pub used: Allocations,
-    /// What is offered to it.
+    /// The resources offered to it.
     pub offered: Allocations,
 }
 
 /// A task to list.
 #[derive(Clone, Debug)]
 pub struct TaskEntry<'a> {
-    /// Whose.
+    /// Its framework.
     pub framework: &'a FrameworkId,
-    /// What it is.
+    /// Its definition.
     pub spec: &'a TaskSpec,
     /// Where it runs.
     pub agent: AgentId,
@@ -187,70 +187,70 @@ pub struct TaskEntry<'a> {
     pub address: Option<IpAddr>,
     /// Its sandbox.
     pub container: ContainerId,
-    /// In whose name its resources are used.
+    /// The role that its resources are allocated to.
     pub role: &'a Role,
-    /// As a framework sees it.
+    /// Its state, as its framework sees it.
     pub state: TaskState,
-    /// What was said of it, in order.
+    /// Its status updates, in order.
     pub statuses: Vec<StatusEntry<'a>>,
     /// When it was launched, or found.
     pub launched: Timestamp,
 }
 
-/// One thing that was said of a task.
+/// One status update of a task.
 #[derive(Clone, Debug)]
 pub struct StatusEntry<'a> {
     /// The state.
     pub state: TaskState,
-    /// Who says so.
+    /// The source of the update.
     pub source: shoal_api::Source,
-    /// Why.
+    /// The reason for the update.
     pub reason: Option<Reason>,
-    /// For people; may be empty.
+    /// A message, which may be empty.
     pub message: &'a str,
-    /// When.
+    /// The time of the update.
     pub timestamp: Timestamp,
-    /// What its framework acknowledges.
+    /// The id that its framework acknowledges.
     pub update: Option<UpdateId>,
     /// How the process ended.
     pub exit: Option<Exit>,
 }
 
-/// An operation that is done and whose framework did not acknowledge that.
+/// A finished operation that its framework has not acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub struct OperationEntry<'a> {
-    /// Whose.
+    /// Its framework.
     pub framework: &'a FrameworkId,
-    /// As the framework wrote it.
+    /// The id that the framework chose.
     pub id: &'a str,
-    /// Where.
+    /// Its agent.
     pub agent: AgentId,
-    /// What its framework acknowledges.
+    /// The id that its framework acknowledges.
     pub update: UpdateId,
-    /// What it changed in whose name, where that is known.
+    /// Its role and its change, if known.
     pub change: Option<(&'a Role, &'a Change)>,
 }
 
-/// Which tasks of a framework.
+/// Selects tasks of a framework.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tasks {
-    /// Neither of the others.
+    /// Those that are neither unreachable nor completed.
     Live,
     /// Their agent is unreachable.
     Unreachable,
-    /// They ended and that was acknowledged.
+    /// Those whose terminal update was acknowledged.
     Completed,
 }
 
-/// Entries one after another.
+/// An iterator over entries.
 pub type Entries<'a, T> = Box<dyn Iterator<Item = T> + 'a>;
 
-/// What is listed: one moment of the ledger.
+/// The data for listings: a snapshot view of the ledger.
 pub trait Source {
     /// All agents, in order of id.
     fn agents(&self) -> Entries<'_, AgentEntry<'_>>;
-    /// How many agents can be offered, cannot at the moment, and are unreachable. Asked before anything is
-    /// written, so that it should cost less than all of them.
+    /// The numbers of active, inactive and unreachable agents. It is called before any output, so
+    /// an implementation should avoid a full scan.
     fn agent_counts(&self) -> [u64; 3] {
         let mut counts = [0; 3];
         for agent in self.agents() {
@@ -270,7 +270,7 @@ pub trait Source {
     fn agent_info(&self, agent: AgentId) -> Option<&AgentInfo>;
     /// All frameworks that were not removed.
     fn frameworks(&self) -> Entries<'_, FrameworkEntry<'_>>;
-    /// Those that were removed, as far as they are remembered.
+    /// The removed frameworks that are still in the history.
     fn completed_frameworks(&self) -> Entries<'_, FrameworkEntry<'_>>;
     /// Tasks of one framework.
     fn tasks<'a>(&'a self, framework: &'a FrameworkId, tasks: Tasks) -> Entries<'a, TaskEntry<'a>>;
@@ -282,15 +282,15 @@ pub trait Source {
     fn shows_role(&self, role: &Role) -> bool;
     /// The quotas that an operator gave roles at the top, in order of role.
     fn quotas(&self) -> Entries<'_, (&Role, &Quota)>;
-    /// Offers that are out to one framework.
+    /// The outstanding offers of one framework.
     fn offers<'a>(&'a self, framework: &'a FrameworkId) -> Entries<'a, &'a Offer>;
-    /// When the machine of an agent is away, if that is planned.
+    /// The planned maintenance of an agent's machine, if any.
     fn unavailability(&self, agent: AgentId) -> Option<Unavailability>;
-    /// Inverse offers that are out to one framework.
+    /// The outstanding inverse offers of one framework.
     fn inverse_offers<'a>(&'a self, framework: &'a FrameworkId) -> Entries<'a, InverseOffer>;
 }
 
-/// The build, as fields of an object that is open.
+/// Writes the build information into the open object.
 pub(crate) fn push_build(out: &mut Stream<'_>, build: &Build<'_>) {
     write::text(out.key("version"), MESOS_VERSION);
     write::text(out.key("git_sha"), build.sha);
@@ -314,7 +314,7 @@ pub fn version(build: &Build<'_>) -> Bytes {
     Bytes::from(out)
 }
 
-/// The body of `/state`, in pieces.
+/// Writes the body of `/state`, in chunks.
 pub fn state(identity: &Identity<'_>, source: &dyn Source, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('{');
@@ -339,7 +339,7 @@ pub fn state(identity: &Identity<'_>, source: &dyn Source, sink: &mut dyn FnMut(
     out.finish();
 }
 
-/// The body of `/frameworks`, in pieces; of one framework only, if one is asked for.
+/// Writes the body of `/frameworks`, in chunks. `only` selects one framework.
 pub fn frameworks(source: &dyn Source, only: Option<&str>, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('{');
@@ -349,7 +349,7 @@ pub fn frameworks(source: &dyn Source, only: Option<&str>, sink: &mut dyn FnMut(
     out.finish();
 }
 
-/// The body of `/slaves`, in pieces; of one agent only, if one is asked for.
+/// Writes the body of `/slaves`, in chunks. `only` selects one agent.
 pub fn slaves(source: &dyn Source, only: Option<&str>, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('{');
@@ -378,7 +378,7 @@ pub fn flags(flags: &[(&str, String)]) -> Bytes {
     Bytes::from(pieces.concat())
 }
 
-/// The agents that are shown: not those whose lease ended.
+/// The agents to list: all but the unreachable ones.
 pub(crate) fn listed<'a>(source: &'a dyn Source) -> impl Iterator<Item = AgentEntry<'a>> {
     source
         .agents()

@@ -1,4 +1,4 @@
-//! `/registrar(1)/registry`: what a master of Mesos keeps for its successor, told from the ledger.
+//! `/registrar(1)/registry`: a Mesos master's persistent registry, derived from the ledger.
 
 use bytes::Bytes;
 use shoal_api::{AgentId, Timestamp};
@@ -8,16 +8,16 @@ use super::{Identity, Source, listed};
 use crate::json::{Message as _, write};
 use crate::operator::{answers, show};
 
-/// Agents that are not admitted, each with since when.
+/// The agents that are not admitted, each with the time of that change.
 #[derive(Clone, Debug, Default)]
 pub struct Outside {
-    /// They may come back.
+    /// The unreachable agents, which may return.
     pub unreachable: Vec<(AgentId, Timestamp)>,
-    /// They never will.
+    /// The agents that are permanently gone.
     pub gone: Vec<(AgentId, Timestamp)>,
 }
 
-/// The body, in pieces.
+/// Writes the body, in chunks.
 pub fn registry(
     identity: &Identity<'_>,
     source: &dyn Source,

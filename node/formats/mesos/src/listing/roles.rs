@@ -1,4 +1,4 @@
-//! `/roles`: who uses which role, and how much.
+//! `/roles`: the frameworks and the resource usage of each role.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,22 +11,22 @@ use super::values::{self, Sum};
 use super::{Presence, Source};
 use crate::json::write;
 
-/// A role that somebody uses or an operator spoke of, or whose name begins the name of one.
+/// A role that is in use or configured, or is an ancestor of such a role.
 #[derive(Clone, Debug, Default)]
 pub struct RoleEntry<'a> {
     /// The frameworks that subscribed with it.
     pub frameworks: BTreeSet<&'a FrameworkId>,
-    /// How much more than others it may have.
+    /// Its fair-share weight.
     pub weight: Weight,
-    /// What it is guaranteed and limited to, if an operator said so.
+    /// Its quota, if it has one.
     pub quota: Option<&'a Quota>,
     /// Scalars that it and the roles below it have consumed: allocated unreserved, or reserved.
     pub consumed: Sum,
-    /// What is reserved for it, used or not.
+    /// The resources reserved for it, used or not.
     pub reserved: Sum,
-    /// What tasks hold in its name.
+    /// The resources allocated to its tasks.
     pub allocated: Sum,
-    /// What is offered in its name.
+    /// The resources offered to it.
     pub offered: Sum,
 }
 
@@ -92,7 +92,7 @@ pub fn role_entries(source: &dyn Source) -> BTreeMap<Role, RoleEntry<'_>> {
     roles
 }
 
-/// The scalars of a sum that are on no terms, or on such terms.
+/// The scalars of a sum that have no terms, or terms that `counts` accepts.
 fn scalars(sum: &Sum, counts: impl Fn(&Terms) -> bool) -> Sum {
     let mut scalars = Sum::default();
     for (name, terms, value) in sum.on_terms() {
@@ -103,7 +103,7 @@ fn scalars(sum: &Sum, counts: impl Fn(&Terms) -> bool) -> Sum {
     scalars
 }
 
-/// The body of `/roles`, in pieces.
+/// Writes the body of `/roles`, in chunks.
 pub fn roles(source: &dyn Source, sink: &mut dyn FnMut(Bytes)) {
     let mut out = Stream::new(sink);
     out.open('{');

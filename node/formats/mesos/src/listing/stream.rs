@@ -1,11 +1,11 @@
-//! JSON that leaves in pieces while it is being written.
+//! A streaming JSON writer.
 
 use bytes::Bytes;
 
 use crate::limits;
 
-/// Puts the commas, and hands its buffer on when it is full. Holds at most
-/// [`limits::LISTING_CHUNK_BYTES`] and what one entry adds.
+/// Inserts the commas, and flushes its buffer to a sink when it is full. It holds at most
+/// [`limits::LISTING_CHUNK_BYTES`] plus one entry.
 pub struct Stream<'a> {
     out: Vec<u8>,
     /// Whether the innermost object or array has nothing in it yet.
@@ -14,7 +14,7 @@ pub struct Stream<'a> {
 }
 
 impl<'a> Stream<'a> {
-    /// Nothing is written yet.
+    /// Creates a writer that flushes to `sink`.
     pub fn new(sink: &'a mut dyn FnMut(Bytes)) -> Stream<'a> {
         Stream {
             out: Vec::with_capacity(limits::LISTING_CHUNK_BYTES),
@@ -29,7 +29,7 @@ impl<'a> Stream<'a> {
         self.empty = true;
     }
 
-    /// Closes what was opened last.
+    /// Closes the innermost object or array.
     pub fn close(&mut self, bracket: char) {
         self.out.push(bracket as u8);
         self.empty = false;
@@ -53,7 +53,7 @@ impl<'a> Stream<'a> {
         &mut self.out
     }
 
-    /// Hands on what is left.
+    /// Flushes the rest of the buffer.
     pub fn finish(mut self) {
         if !self.out.is_empty() {
             self.hand_on();

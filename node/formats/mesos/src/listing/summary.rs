@@ -27,7 +27,7 @@ const COUNTED: [(TaskState, &str); 10] = [
 /// How many tasks are in which state.
 type Counts = BTreeMap<TaskState, u64>;
 
-/// Who has tasks where, and how many in which state.
+/// The task counts by state, for each agent and framework.
 #[derive(Default)]
 struct Tally<'a> {
     by_agent: BTreeMap<AgentId, (Counts, BTreeSet<&'a FrameworkId>)>,
@@ -54,7 +54,7 @@ impl<'a> Tally<'a> {
     }
 }
 
-/// The body of `/state-summary`, in pieces.
+/// Writes the body of `/state-summary`, in chunks.
 pub fn state_summary(identity: &Identity<'_>, source: &dyn Source, sink: &mut dyn FnMut(Bytes)) {
     let tally = Tally::of(source);
     let mut out = Stream::new(sink);

@@ -1,4 +1,4 @@
-//! `/tasks`: tasks of all frameworks, sorted, filtered and cut.
+//! `/tasks`: the tasks of all frameworks, sorted, filtered and paginated.
 
 use bytes::Bytes;
 use shoal_api::Timestamp;
@@ -6,18 +6,18 @@ use shoal_api::Timestamp;
 use super::stream::Stream;
 use super::{Source, TaskEntry, Tasks, entry};
 
-/// Which tasks are wanted. Source: Mesos' `/tasks`.
+/// The query parameters of Mesos' `/tasks`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskQuery {
-    /// At most so many; `None` is all.
+    /// The maximum number of tasks. `None` is unlimited.
     pub limit: Option<usize>,
-    /// So many are left out first.
+    /// The number of tasks to skip.
     pub offset: usize,
-    /// The oldest first, where the newest are first by default.
+    /// Whether the oldest come first. The default is the newest first.
     pub ascending: bool,
-    /// Of this framework.
+    /// Only the tasks of this framework.
     pub framework: Option<String>,
-    /// With this id.
+    /// Only the tasks with this id.
     pub task: Option<String>,
 }
 
@@ -34,8 +34,8 @@ impl Default for TaskQuery {
 }
 
 impl TaskQuery {
-    /// Reads the values of a query. Numbers that are none are taken as if they were not there, as
-    /// Mesos takes them; a limit of -1 is none.
+    /// Parses the query parameters. As in Mesos, an invalid number is ignored, and a limit of -1 is
+    /// unlimited.
     pub fn parse(value: impl Fn(&str) -> Option<String>) -> TaskQuery {
         let number = |key| value(key).and_then(|text| text.parse::<i64>().ok());
         let default = TaskQuery::default();
@@ -61,7 +61,7 @@ impl TaskQuery {
     }
 }
 
-/// The body of `/tasks`, in pieces.
+/// Writes the body of `/tasks`, in chunks.
 pub fn tasks(query: &TaskQuery, source: &dyn Source, sink: &mut dyn FnMut(Bytes)) {
     let frameworks: Vec<_> = source
         .frameworks()
@@ -95,7 +95,7 @@ pub fn tasks(query: &TaskQuery, source: &dyn Source, sink: &mut dyn FnMut(Bytes)
     out.finish();
 }
 
-/// When a task was first heard of. Source: Mesos sorts by the time of the first status.
+/// The time of a task's first status, by which Mesos sorts.
 fn first_word(task: &TaskEntry<'_>) -> Timestamp {
     let first = task.statuses.first();
     first.map_or(task.launched, |status| status.timestamp)

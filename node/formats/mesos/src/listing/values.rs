@@ -1,4 +1,4 @@
-//! Resources and attributes in the form of version 0: an object from names to numbers and texts.
+//! Resources and attributes in the v0 form: an object that maps names to numbers and strings.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::json::{Message, write};
 use crate::proto::v1;
 use crate::resources;
 
-/// The scalars that stand in every list, zero or not, in Mesos' order.
+/// The scalars that every list has, even if they are zero, in Mesos' order.
 const ALWAYS: [(&str, &str); 4] = [
     ("disk", ",\"disk\":"),
     ("mem", ",\"mem\":"),
@@ -19,7 +19,7 @@ const ALWAYS: [(&str, &str); 4] = [
     ("cpus", ",\"cpus\":"),
 ];
 
-/// Resources of several agents added up: two agents may have the same ports, which then stand once.
+/// The sum of the resources of several agents. A port that two agents have appears once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
     plain: BTreeMap<Arc<str>, Value>,
@@ -27,7 +27,7 @@ pub struct Sum {
 }
 
 impl Sum {
-    /// Adds some; a name that has another type so far is left as it is.
+    /// Adds resources. One whose type conflicts with an earlier one of the same name is ignored.
     pub fn add<'a>(&mut self, resources: impl IntoIterator<Item = &'a Resource>) {
         for resource in resources {
             let name = &resource.name;
@@ -41,8 +41,8 @@ impl Sum {
         }
     }
 
-    /// The name and the value of each, on whatever terms, in order of name. What can be taken back is
-    /// apart, as `NAME_revocable`.
+    /// The totals by name, regardless of terms. Revocable resources are separate, as
+    /// `NAME_revocable`.
     pub fn named(&self) -> Cow<'_, BTreeMap<Arc<str>, Value>> {
         if self.on_terms.is_empty() {
             return Cow::Borrowed(&self.plain);
@@ -97,12 +97,12 @@ fn add_value<K: Ord + Clone>(sums: &mut BTreeMap<K, Value>, key: &K, value: &Val
     }
 }
 
-/// Resources by the role in whose name they are used or offered.
+/// Allocated or offered resources, by role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Allocations(BTreeMap<Role, Sum>);
 
 impl Allocations {
-    /// Adds some to a role.
+    /// Adds resources to a role.
     pub fn add(&mut self, role: &Role, resources: &Resources) {
         match self.0.get_mut(role) {
             Some(sum) => sum.add(resources),
@@ -112,7 +112,7 @@ impl Allocations {
         }
     }
 
-    /// Adds all of others.
+    /// Adds all allocations of `others`.
     pub fn add_all(&mut self, others: &Allocations) {
         for (role, sum) in &others.0 {
             self.0.entry(role.clone()).or_default().add_sum(sum);
@@ -126,7 +126,7 @@ impl Allocations {
         total
     }
 
-    /// What one role has.
+    /// The resources of one role.
     pub fn of(&self, role: &Role) -> Option<&Sum> {
         self.0.get(role)
     }
@@ -182,7 +182,7 @@ pub fn resources(out: &mut Vec<u8>, sum: &Sum) {
     object.end();
 }
 
-/// What is reserved, as an object from roles to resources.
+/// Writes the reserved resources as an object that maps roles to resources.
 pub fn reserved(out: &mut Vec<u8>, resources: &Resources) {
     let mut object = write::Object::new(out);
     for (role, list) in resources::reserved(resources) {
@@ -193,7 +193,7 @@ pub fn reserved(out: &mut Vec<u8>, resources: &Resources) {
     object.end();
 }
 
-/// What is reserved in the form of version 1, as an object from roles to lists.
+/// Writes the reserved resources in the v1 form, as an object that maps roles to lists.
 pub fn reserved_in_full(out: &mut Vec<u8>, resources: &Resources) {
     let mut object = write::Object::new(out);
     for (role, list) in resources::reserved(resources) {
@@ -204,14 +204,14 @@ pub fn reserved_in_full(out: &mut Vec<u8>, resources: &Resources) {
     object.end();
 }
 
-/// What is reserved for nobody.
+/// The unreserved resources.
 pub fn unreserved(resources: &Resources) -> Sum {
     let mut sum = Sum::default();
     sum.add(resources::unreserved(resources));
     sum
 }
 
-/// How much there is of each, as an object of numbers: of ranges and sets how many items they have.
+/// Writes the quantity of each resource. That of ranges and sets is their number of items.
 pub fn quantities(out: &mut Vec<u8>, sum: &Sum) {
     let mut object = write::Object::new(out);
     for (name, value) in &*sum.named() {
@@ -239,7 +239,7 @@ pub fn amounts(out: &mut Vec<u8>, amounts: &Amounts) {
     object.end();
 }
 
-/// An agent's attributes as an object; of two with one name the last stays.
+/// Writes an agent's attributes as an object. Of duplicate names, the last wins.
 pub fn attributes(out: &mut Vec<u8>, agent: &AgentInfo) {
     let mut object = write::Object::new(out);
     for (i, attribute) in agent.attributes.iter().enumerate() {

@@ -1,7 +1,7 @@
-//! Containers within tasks: what callers of an agent's operator API ask of them, and what they are told.
+//! Nested containers: the calls of an agent's operator API for them, and the responses.
 //!
-//! What goes in and out of a container while it runs is in [`talk`]. What deliberately does not live here: which tasks
-//! and containers there are, and who may do what to them.
+//! [`talk`] has their input and output streams. The agent tracks the containers and authorizes the
+//! calls.
 
 pub mod talk;
 
@@ -22,17 +22,17 @@ use crate::proto::v1::container_info::Type as ContainerType;
 use crate::refusal::Refusal;
 use talk::Window;
 
-/// A container by its name and those of the containers around it, the outermost first. Never empty.
+/// The names of a container's ancestors and of itself, the outermost first. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContainerPath(Vec<Arc<str>>);
 
 impl ContainerPath {
-    /// Of these names; none if there are none.
+    /// Creates a path. `None` if `names` is empty.
     pub fn new(names: Vec<Arc<str>>) -> Option<ContainerPath> {
         (!names.is_empty()).then_some(ContainerPath(names))
     }
 
-    /// Of an id as it was sent.
+    /// Converts a container id from a request.
     pub fn of(id: &v1::ContainerId) -> ContainerPath {
         let mut names: Vec<Arc<str>> = outwards(id).map(|id| Arc::from(id.value())).collect();
         names.reverse();
@@ -44,13 +44,13 @@ impl ContainerPath {
         &self.0
     }
 
-    /// The container that it is in; none if it is in none.
+    /// The parent container, if there is one.
     pub fn around(&self) -> Option<ContainerPath> {
         let (_, around) = self.0.split_last()?;
         ContainerPath::new(around.to_vec())
     }
 
-    /// As it is sent.
+    /// Its `ContainerID` message.
     pub fn id(&self) -> v1::ContainerId {
         let inner = |around: Option<v1::ContainerId>, name: &Arc<str>| {
             Some(v1::ContainerId {
@@ -62,7 +62,7 @@ impl ContainerPath {
     }
 }
 
-/// As Mesos writes it, shortened: who calls chose the names.
+/// Mesos' format, truncated because the caller chooses the names.
 impl fmt::Display for ContainerPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path = self.0.join(".");
@@ -71,15 +71,15 @@ impl fmt::Display for ContainerPath {
     }
 }
 
-/// A container, and those around it from there on.
+/// A container and its ancestors, from the inside out.
 fn outwards(id: &v1::ContainerId) -> impl Iterator<Item = &v1::ContainerId> {
     std::iter::successors(Some(id), |id| id.parent.as_deref())
 }
 
-/// Checks what a call about containers must have; any other passes.
+/// Validates a call about containers. Any other call passes.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first validation error.
 pub fn check(call: &Call) -> Result<(), String> {
     let Some((name, id)) = named(call) else {
         return Ok(());
@@ -94,7 +94,8 @@ pub fn check(call: &Call) -> Result<(), String> {
     }
 }
 
-/// The part of a call that is about a container, and which; a part that is there has one.
+/// The name of a call's container field, and its container id. The id is present whenever the field
+/// is.
 fn named(call: &Call) -> Option<(&'static str, Option<&v1::ContainerId>)> {
     macro_rules! part {
         ($part:ident) => {
@@ -126,7 +127,7 @@ pub fn container_of(call: &Call) -> Option<ContainerPath> {
     id.map(ContainerPath::of)
 }
 
-/// Source: Mesos, but for the depth.
+/// Validates a container id as Mesos does, and also limits its depth.
 fn check_id(id: &v1::ContainerId) -> Result<(), String> {
     for name in outwards(id).map(|id| id.value()) {
         let shown: String = name.chars().take(QUOTED_BYTES).collect();
@@ -153,36 +154,37 @@ fn check_id(id: &v1::ContainerId) -> Result<(), String> {
     }
 }
 
-/// A container that somebody wants.
+/// A request to launch a nested container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Launch {
-    /// Which.
+    /// The path of the new container.
     pub path: ContainerPath,
-    /// Its caller hears it, and it ends with him.
+    /// Whether it is a session: its output goes to the caller, and it stops when the caller
+    /// disconnects.
     pub session: bool,
     /// What it runs.
     pub command: Command,
-    /// Under whom; as what is around it without that.
+    /// Its user. The default is its parent's.
     pub user: Option<Arc<str>>,
     /// Its own variables, in order; a later name wins.
     pub environment: Vec<(Arc<str>, Arc<str>)>,
-    /// How its processes are held, beyond what holds the task.
+    /// Its isolation, in addition to the task's.
     pub demands: Vec<Demand>,
     /// The size of its terminal, if it has one.
     pub terminal: Option<Window>,
 }
 
-/// What a call to launch a container asks for. The call was checked.
+/// Parses a validated call to launch a container.
 ///
 /// # Errors
-/// It makes no sense, or it asks for what no container within a task can have.
+/// The call is invalid, or requests a feature that nested containers lack.
 pub fn launch(call: Call) -> Result<Launch, Refusal> {
     let path = container_of(&call);
     let session = call.r#type() == Type::LaunchNestedContainerSession;
     let (name, command, container) = match call.r#type() {
         Type::LaunchContainer => {
             let launch = call.launch_container.unwrap_or_default();
-            // Resources are those of the task: without groups of its own a container has no others, as in Mesos.
+            // As in Mesos, a container without its own cgroups shares the task's resources.
             if !launch.limits.is_empty() {
                 return Err(unsupported("call", &["limits of its own"]));
             }
@@ -235,7 +237,8 @@ pub fn launch(call: Call) -> Result<Launch, Refusal> {
     })
 }
 
-/// What a container asks for that it cannot have: it sees what its task sees.
+/// The requested features that a nested container cannot have, because it shares its task's
+/// namespaces.
 fn beyond(info: &v1::ContainerInfo) -> Vec<&'static str> {
     let image = info
         .mesos
@@ -269,7 +272,7 @@ fn unsupported(part: &str, asked: &[&str]) -> Refusal {
     ))
 }
 
-/// The signal that a call to kill a container sends; KILL if it does not say.
+/// The signal of a call to kill a container. The default is KILL.
 pub fn signal_of(call: &Call) -> i32 {
     const KILL: i32 = 9;
     let nested = call.kill_nested_container.as_ref();
@@ -280,7 +283,7 @@ pub fn signal_of(call: &Call) -> i32 {
         .unwrap_or(KILL)
 }
 
-/// The answer to a call of that type to wait for a container, which has ended so; with what else is known of that.
+/// The response to a wait call of type `kind`, with the container's exit and an optional message.
 pub fn waited(kind: Type, exit: Exit, message: Option<String>) -> Response {
     let exit_status = Some(wait_status(exit));
     if kind == Type::WaitNestedContainer {

@@ -1,6 +1,6 @@
-//! What goes in and out of a container while it runs, as records of a stream.
+//! The input and output of a running container, as streams of records.
 //!
-//! How a caller sends such a stream or wants one is said by headers of its own, beside those of any other call.
+//! Streaming requests and responses use extra headers for their encoding.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::refusal::Refusal;
 
 /// The type of a body that is a stream of records.
 pub const RECORDS: &str = "application/recordio";
-/// How often a stream of output shows that it lives. Source: Mesos.
+/// The interval between heartbeats on an output stream. Source: Mesos.
 pub const HEARTBEAT: Duration = Duration::from_secs(30);
 
 /// The size of a terminal.
@@ -34,13 +34,13 @@ pub struct Window {
 }
 
 impl Window {
-    /// Of a terminal whose size nobody said. Ours: that of the first ones.
+    /// The default size of a terminal. Ours: the traditional 80 by 24.
     const USUAL: Window = Window {
         rows: 24,
         columns: 80,
     };
 
-    /// As a caller says it.
+    /// The size in a request, or else the default.
     pub fn of(tty: &v1::TtyInfo) -> Window {
         let narrow = |size: u32| u16::try_from(size).unwrap_or(u16::MAX);
         tty.window_size.map_or(Window::USUAL, |size| Window {
@@ -50,20 +50,20 @@ impl Window {
     }
 }
 
-/// How an answer is to be written.
+/// The encoding of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Form {
     /// The encoding of its messages.
     pub codec: Codec,
-    /// Only as a stream, whose type says so.
+    /// Whether the client accepts only a RecordIO stream.
     pub records: bool,
 }
 
 impl Form {
-    /// By the headers `Accept` and `Message-Accept`.
+    /// Negotiates it from the headers `Accept` and `Message-Accept`.
     ///
     /// # Errors
-    /// Nothing that can be written is allowed, or the headers contradict each other.
+    /// They allow no supported type, or contradict each other.
     pub fn of(accept: Option<&str>, message_accept: Option<&str>) -> Result<Form, Refusal> {
         let plain = negotiate::of_answer(accept);
         if plain.is_err() && negotiate::allows(accept, RECORDS) {
@@ -106,7 +106,7 @@ pub fn is_stream(content_type: Option<&str>) -> bool {
 /// The encoding of such a stream's messages, by the header `Message-Content-Type`.
 ///
 /// # Errors
-/// It is absent, or none that is read.
+/// The header is missing, or its type is unsupported.
 pub fn codec_of(message_content_type: Option<&str>) -> Result<Codec, Refusal> {
     let Some(value) = message_content_type else {
         let why = "Expecting 'Message-Content-Type' to be set for streaming requests";
@@ -118,16 +118,16 @@ pub fn codec_of(message_content_type: Option<&str>) -> Result<Codec, Refusal> {
     })
 }
 
-/// What a container writes.
+/// A chunk of a container's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Where to.
+    /// The stream that it was written to.
     pub from: Output,
-    /// What.
+    /// The data.
     pub bytes: Bytes,
 }
 
-/// Where a container writes to. A terminal is its standard output.
+/// An output stream of a container. A terminal counts as standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Standard output.
@@ -136,7 +136,7 @@ pub enum Output {
     Stderr,
 }
 
-/// A piece as a record.
+/// Encodes a chunk of output as a record.
 pub fn written(piece: &Piece, codec: Codec) -> Bytes {
     let kind = match piece.from {
         Output::Stdout => DataType::Stdout,
@@ -153,7 +153,7 @@ pub fn written(piece: &Piece, codec: Codec) -> Bytes {
     record_io::frame(&codec.encode(&message))
 }
 
-/// The record that says that a stream lives.
+/// A heartbeat record.
 pub fn heartbeat(codec: Codec) -> Bytes {
     let nanoseconds = i64::try_from(HEARTBEAT.as_nanos()).expect("it is short");
     let message = ProcessIo {
@@ -172,14 +172,14 @@ pub fn heartbeat(codec: Codec) -> Bytes {
     record_io::frame(&codec.encode(&message))
 }
 
-/// What a caller has for a container.
+/// A caller's input for a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// Something to read; its end if this is empty, but for a terminal.
+    /// Data for standard input. Empty data means end of file, except on a terminal.
     Data(Bytes),
-    /// Its terminal has another size.
+    /// The terminal was resized.
     Resized(Window),
-    /// Nothing: the caller lives.
+    /// A heartbeat, which has no effect.
     Heartbeat,
 }
 
@@ -211,10 +211,10 @@ fn read(record: &[u8], codec: Codec) -> Result<AttachContainerInput, Refusal> {
         .ok_or_else(|| absent("attach_container_input"))
 }
 
-/// The first record: for which container the others are.
+/// Decodes the first record, which names the container.
 ///
 /// # Errors
-/// It does not say that.
+/// It names no container.
 pub fn begins(record: &[u8], codec: Codec) -> Result<ContainerPath, Refusal> {
     let attach = read(record, codec)?;
     if attach.r#type() != Attach::ContainerId {
@@ -231,10 +231,10 @@ pub fn begins(record: &[u8], codec: Codec) -> Result<ContainerPath, Refusal> {
     Ok(ContainerPath::of(&id))
 }
 
-/// Any further record.
+/// Decodes a later record.
 ///
 /// # Errors
-/// It is nothing for a container.
+/// It is not valid input.
 pub fn input(record: &[u8], codec: Codec) -> Result<Input, Refusal> {
     let attach = read(record, codec)?;
     if attach.r#type() != Attach::ProcessIo {

@@ -1,4 +1,4 @@
-//! The answers of a master.
+//! A master's responses in the operator API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub enum Part {
 }
 
 impl Part {
-    /// Its type, and the field it stands in.
+    /// Its response type and its field in the response.
     fn place(self) -> (Type, Field) {
         match self {
             Part::State => (Type::GetState, Field(9, "get_state")),
@@ -49,7 +49,7 @@ impl Part {
     }
 }
 
-/// The answer to a call for a part of the ledger, in pieces.
+/// The response to a call for a part of the ledger, in chunks.
 pub fn part(part: Part, source: &dyn Source, codec: Codec) -> Vec<Bytes> {
     let mut document = Document::new(codec);
     let (kind, field) = part.place();
@@ -66,7 +66,7 @@ pub fn part(part: Part, source: &dyn Source, codec: Codec) -> Vec<Bytes> {
     document.finish()
 }
 
-/// The fields of `GetState` of the message that is open.
+/// Writes the fields of `GetState` into the open message.
 pub fn state(document: &mut Document, source: &dyn Source) {
     document.open(Field(1, "get_tasks"));
     tasks(document, source);
@@ -150,7 +150,7 @@ fn of(kind: Type) -> Response {
     }
 }
 
-/// GET_HEALTH: who answers is healthy.
+/// `GET_HEALTH`: a master that responds is healthy.
 pub fn health() -> Response {
     Response {
         get_health: Some(response::GetHealth {
@@ -206,7 +206,7 @@ pub fn files(file_infos: Vec<v1::FileInfo>) -> Response {
     }
 }
 
-/// READ_FILE: the size of the whole file, and a piece of it.
+/// `READ_FILE`: the size of the whole file, and the requested range.
 pub fn read(size: u64, data: Vec<u8>) -> Response {
     Response {
         read_file: Some(response::ReadFile {
@@ -268,7 +268,7 @@ pub(crate) fn weight_infos(source: &dyn Source) -> impl Iterator<Item = v1::Weig
     })
 }
 
-/// GET_MASTER: the leader, whoever answers.
+/// `GET_MASTER`: the leader, regardless of which master responds.
 pub fn master(identity: &Identity<'_>) -> Response {
     Response {
         get_master: Some(response::GetMaster {

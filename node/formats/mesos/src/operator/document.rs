@@ -1,5 +1,5 @@
-//! A large message written field by field, in either encoding, without ever being whole in memory as a
-//! message: what is held is its bytes, in pieces.
+//! Writes a large message field by field, in either encoding. Only its encoded chunks are held in
+//! memory, never the whole message.
 
 use bytes::{BufMut, Bytes};
 use prost::encoding::{WireType, encode_key, encode_varint, key_len};
@@ -12,7 +12,7 @@ use crate::limits;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field(pub u32, pub &'static str);
 
-/// Bytes in pieces. A piece is closed once it is long enough, so that nothing is moved twice.
+/// Bytes in chunks. A chunk is closed once it is long enough, so that no byte is copied twice.
 #[derive(Debug, Default)]
 struct Rope {
     pieces: Vec<Bytes>,
@@ -52,20 +52,20 @@ impl Rope {
     }
 }
 
-/// A message that is being written, with the messages inside of it that are open.
+/// A message that is being written, with its open nested messages.
 ///
 /// # Invariants
-/// - JSON is one rope; in protobuf each open message has its own, since its length stands before it.
+/// - JSON is one rope. In protobuf each open message has its own, because its length precedes it.
 #[derive(Debug)]
 pub struct Document {
     codec: Codec,
     ropes: Vec<Rope>,
-    /// The open messages: their number, and whether nothing is in them yet.
+    /// The open messages: the field number of each, and whether it is still empty.
     open: Vec<(u32, bool)>,
 }
 
 impl Document {
-    /// A message of which nothing is written yet.
+    /// An empty message.
     pub fn new(codec: Codec) -> Document {
         let mut document = Document {
             codec,
@@ -90,7 +90,7 @@ impl Document {
         self.open.push((field.0, true));
     }
 
-    /// Closes what was opened last.
+    /// Closes the innermost open message.
     pub fn close(&mut self) {
         let (number, _) = self.open.pop().expect("a message is open");
         match self.codec {
@@ -149,7 +149,7 @@ impl Document {
         }
     }
 
-    /// A list of messages; in JSON it is written though it is empty, as in Mesos' listings.
+    /// A list of messages. In JSON it is written even if it is empty, as in Mesos' listings.
     pub fn list<M: Message>(&mut self, field: Field, messages: impl Iterator<Item = M>) {
         match self.codec {
             Codec::Json => {
@@ -174,7 +174,7 @@ impl Document {
         }
     }
 
-    /// The bytes, in order; never none.
+    /// The chunks, in order. There is at least one.
     pub fn finish(mut self) -> Vec<Bytes> {
         assert_eq!(self.open.len(), 1, "a message was opened and not closed");
         if self.codec == Codec::Json {

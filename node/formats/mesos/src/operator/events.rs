@@ -14,7 +14,7 @@ use crate::proto::v1::master::event as wire;
 use crate::proto::v1::master::event::Type;
 use crate::record_io;
 
-/// The first record: everything there is, in pieces.
+/// The first record, with the whole state, in chunks.
 pub fn subscribed(source: &dyn Source, codec: Codec) -> Vec<Bytes> {
     let mut document = Document::new(codec);
     document.named::<Type>(Field(1, "type"), Type::Subscribed.into());
@@ -42,7 +42,7 @@ fn of(kind: Type) -> Event {
     }
 }
 
-/// Proof of life.
+/// A heartbeat event.
 pub fn heartbeat() -> Event {
     of(Type::Heartbeat)
 }
@@ -62,7 +62,7 @@ pub fn task_added(task: &TaskEntry<'_>) -> Event {
     }
 }
 
-/// Something was said of a task: the status itself, and the state that the task now has.
+/// A task has a status update. The event has that update and the task's latest state.
 pub fn task_updated(framework: &FrameworkId, status: v1::TaskStatus, state: TaskState) -> Event {
     Event {
         task_updated: Some(wire::TaskUpdated {
@@ -74,7 +74,7 @@ pub fn task_updated(framework: &FrameworkId, status: v1::TaskStatus, state: Task
     }
 }
 
-/// An agent came, or came back.
+/// An agent registered or reregistered.
 pub fn agent_added(agent: &AgentEntry<'_>) -> Event {
     Event {
         agent_added: Some(wire::AgentAdded {
@@ -84,7 +84,7 @@ pub fn agent_added(agent: &AgentEntry<'_>) -> Event {
     }
 }
 
-/// An agent is gone.
+/// An agent was removed.
 pub fn agent_removed(agent: AgentId) -> Event {
     Event {
         agent_removed: Some(wire::AgentRemoved {
@@ -94,7 +94,7 @@ pub fn agent_removed(agent: AgentId) -> Event {
     }
 }
 
-/// A framework, as its events show it: that it did not end is said by a zero.
+/// A framework in an event. Its `unregistered_time` is zero unless it was removed.
 fn framework(framework: &FrameworkEntry<'_>) -> v1::master::response::get_frameworks::Framework {
     let mut shown = show::framework(framework);
     shown

@@ -1,7 +1,7 @@
-//! The form-encoded bodies of version 0: those about reservations and volumes, as calls of version 1, and that of
+//! Parses v0 form bodies: those for reservations and volumes, which become v1 calls, and that of
 //! `/teardown`.
 //!
-//! Source: facts 16.1; the texts are those of Mesos.
+//! Source: facts 16.1. The messages are Mesos'.
 
 use crate::codec::{Codec, check_list};
 use crate::proto::v1;
@@ -10,7 +10,7 @@ use crate::proto::v1::master::call::{
     self, CreateVolumes, DestroyVolumes, ReserveResources, UnreserveResources,
 };
 
-/// What a form asks for.
+/// The endpoint that received a form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// `/reserve`.
@@ -24,7 +24,7 @@ pub enum Form {
 }
 
 impl Form {
-    /// The field that the resources stand in.
+    /// The field that has the resources.
     fn field(self) -> &'static str {
         match self {
             Form::Reserve | Form::Unreserve => "resources",
@@ -33,10 +33,10 @@ impl Form {
     }
 }
 
-/// The call that a form's body stands for.
+/// Converts a form's body to a v1 call.
 ///
 /// # Errors
-/// What is wrong with it: 400.
+/// The message for a 400 response.
 pub fn call(form: Form, body: &[u8]) -> Result<Call, String> {
     let body = text(body)?;
     let field = form.field();
@@ -60,7 +60,7 @@ fn list(form: Form, field: &str, text: &str) -> Result<Vec<v1::Resource>, String
     let wrong =
         |why: String| format!("{start} '{field}' query parameter in the request body: {why}");
     check_list(text.as_bytes()).map_err(wrong)?;
-    // The message around it has nothing but a list of resources.
+    // Wrap the list in a message that has only a `resources` field.
     let wrapped = format!("{{\"resources\":{text}}}");
     let list = Codec::Json.decode::<v1::offer::operation::Unreserve>(wrapped.as_bytes());
     let list = list.map_err(|error| wrong(error.to_string()))?;
@@ -118,13 +118,13 @@ fn of(form: Form, agent: String, resources: Vec<v1::Resource>) -> Call {
     call
 }
 
-/// The value of a field that has to be there.
+/// The value of a required field.
 fn value(body: &str, name: &str) -> Result<String, String> {
     let missing = || format!("Missing '{name}' query parameter in the request body");
     find(body, name)?.ok_or_else(missing)
 }
 
-/// A field's value; of several the last.
+/// The value of a field. If it is repeated, the last one wins.
 fn find(body: &str, name: &str) -> Result<Option<String>, String> {
     let mut found = None;
     for pair in body.split(['&', ';']) {

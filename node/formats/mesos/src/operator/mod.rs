@@ -1,8 +1,8 @@
-//! The operator API, version 1: calls of a master and of an agent, and their answers.
+//! The v1 operator API: the calls and the responses of masters and agents.
 //!
-//! Answers that grow with the cluster are [`document::Document`]s, written message by message from a
-//! [`crate::listing::Source`]; the others are plain messages. What a call may see is the node's
-//! affair.
+//! Responses that grow with the cluster are [`document::Document`]s, written message by message
+//! from a [`crate::listing::Source`]. The others are plain messages. The node decides what a caller
+//! may see.
 
 pub mod answers;
 pub mod document;
@@ -24,24 +24,23 @@ use crate::proto::v1::master::call::Type as MasterType;
 use crate::proto::v1::{agent, master};
 use crate::refusal::Refusal;
 
-/// A call that makes sense by itself.
+/// A call that has passed stateless validation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Asked<C> {
     /// The encoding of the answer.
     pub codec: Codec,
-    /// What is asked.
+    /// The decoded call.
     pub call: C,
 }
 
 /// Reads and validates a call to a master.
 ///
 /// # Errors
-/// The first gate that it does not pass, in Mesos' order: method, type of the body, body, call, type
-/// of the answer.
+/// The first failed check, in Mesos' order: method, content type, body, call, accepted type.
 pub fn to_master(head: &Head<'_>, body: &[u8]) -> Result<Asked<master::Call>, Refusal> {
     receive(head, body, |call: &master::Call| {
         let invalid = |why: String| Refusal::InvalidOperation { api: "master", why };
-        // A type of this name is one, and is answered as what is not served.
+        // `UNKNOWN` is a valid type, and gets the response for an unsupported call.
         let kind = call.r#type.map(MasterType::try_from);
         if !matches!(kind, Some(Ok(_))) {
             return Err(invalid(expected("type")));
@@ -96,10 +95,10 @@ fn receive<C: Message>(
     Ok(Asked { codec, call })
 }
 
-/// What a call about reservations or volumes asks for: the agent as it is named, and the change.
+/// Parses a call about reservations or volumes into the agent id and the change.
 ///
 /// # Errors
-/// What is wrong with it; another call has nothing to change.
+/// The call is invalid, or is of another type.
 pub fn change(call: master::Call) -> Result<(String, Change), String> {
     let (agent, changed) = match call.r#type() {
         MasterType::ReserveResources => {
@@ -162,7 +161,7 @@ fn expected(name: &str) -> String {
     format!("Expecting '{name}' to be present")
 }
 
-/// Whether a volume is to have another size, and nobody says where it is.
+/// Whether a call to resize a volume lacks the agent id.
 fn lacks_agent(call: &master::Call) -> bool {
     match call.r#type() {
         MasterType::GrowVolume => {
@@ -177,7 +176,7 @@ fn lacks_agent(call: &master::Call) -> bool {
     }
 }
 
-/// The name of the part that the type of a call asks for and that is not there.
+/// The name of the field that the call's type requires, if it is missing.
 fn missing_of_master(call: &master::Call) -> Option<&'static str> {
     let (name, absent) = match call.r#type() {
         MasterType::GetMetrics => ("get_metrics", call.get_metrics.is_none()),

@@ -1,4 +1,4 @@
-//! What operators say of roles, in version 0 and 1: weights and quotas. The texts of refusals are Mesos'.
+//! Parses weights and quotas in the v0 and v1 APIs. The error messages are Mesos'.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::proto::v1::master::call::{UpdateQuota, UpdateWeights};
 use crate::proto::v1::quota::{QuotaConfig, QuotaRequest};
 use crate::proto::v1::value::{self, Scalar};
 
-/// A role by its name.
+/// Parses a role name.
 ///
 /// # Errors
-/// What is wrong with the name, in Mesos' words.
+/// Mesos' message for an invalid name.
 pub fn role(name: &str) -> Result<Role, String> {
     Role::new(name).map_err(|error| {
         if name.starts_with('/') {
@@ -52,10 +52,10 @@ pub fn role(name: &str) -> Result<Role, String> {
     })
 }
 
-/// The weights that a call of version 1 gives roles.
+/// Parses the weights of a v1 call.
 ///
 /// # Errors
-/// Which of them makes no sense, and why.
+/// The message names the invalid entry and the reason.
 pub fn weights(infos: &[WeightInfo]) -> Result<Vec<(Role, Weight)>, String> {
     const BAD: &str = "Failed to validate update weights request JSON";
     let one = |info: &WeightInfo| {
@@ -74,10 +74,10 @@ pub fn weights(infos: &[WeightInfo]) -> Result<Vec<(Role, Weight)>, String> {
     infos.iter().map(one).collect()
 }
 
-/// The weights that the body of a PUT to `/weights` gives roles: a list as JSON.
+/// Parses the body of a PUT to `/weights`: a JSON list.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The body is invalid.
 pub fn weights_of_body(body: &[u8]) -> Result<Vec<(Role, Weight)>, String> {
     let quoted = quoted(body);
     let syntax =
@@ -93,10 +93,10 @@ pub fn weights_of_body(body: &[u8]) -> Result<Vec<(Role, Weight)>, String> {
     weights(&update.weight_infos)
 }
 
-/// The quotas that UPDATE_QUOTA gives roles.
+/// Parses the quotas of `UPDATE_QUOTA`.
 ///
 /// # Errors
-/// Which of them makes no sense, and why.
+/// The message names the invalid entry and the reason.
 pub fn quotas(update: &UpdateQuota) -> Result<Vec<(Role, Quota)>, String> {
     update.quota_configs.iter().map(quota).collect()
 }
@@ -166,10 +166,10 @@ fn amounts(kind: &str, given: &BTreeMap<String, Scalar>) -> Result<Amounts, Stri
     given.iter().map(one).collect()
 }
 
-/// An amount that is more than a part of a thousandth, or nothing.
+/// Converts a finite, non-negative number to an amount.
 ///
 /// # Errors
-/// What it is, in Mesos' words.
+/// Mesos' message for any other number.
 pub(crate) fn amount(value: f64) -> Result<Amount, &'static str> {
     if value.is_infinite() {
         return Err("Infinite values not supported");
@@ -186,10 +186,11 @@ pub(crate) fn amount(value: f64) -> Result<Amount, &'static str> {
     Amount::from_f64(value).ok_or("values that large are not supported")
 }
 
-/// The role, the guarantee and limit, and whether to force it, of SET_QUOTA.
+/// Parses `SET_QUOTA` into the role, the amounts that are both guarantee and limit, and the force
+/// flag.
 ///
 /// # Errors
-/// What makes no sense.
+/// The request is invalid.
 pub fn quota_request(request: &QuotaRequest) -> Result<(Role, Amounts, bool), String> {
     let bad = |why: &str| format!("Failed to validate set quota request: {why}");
     let Some(name) = &request.role else {
@@ -234,10 +235,10 @@ pub fn quota_request(request: &QuotaRequest) -> Result<(Role, Amounts, bool), St
     Ok((role, amounts, request.force()))
 }
 
-/// The same of the body of a POST to `/quota`.
+/// Like [`quota_request`], for the body of a POST to `/quota`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The body is invalid.
 pub fn quota_of_body(body: &[u8]) -> Result<(Role, Amounts, bool), String> {
     let quoted = quoted(body);
     let request: QuotaRequest = Codec::Json.decode(body).map_err(|error| match error {
@@ -252,7 +253,7 @@ pub fn quota_of_body(body: &[u8]) -> Result<(Role, Amounts, bool), String> {
     quota_request(&request)
 }
 
-/// A body as an answer repeats it: its beginning, on one line.
+/// The start of a body on one line, for quoting in a response.
 pub(super) fn quoted(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(&body[..body.len().min(limits::QUOTED_BYTES)]);
     text.chars().filter(|c| !c.is_control()).collect()

@@ -1,4 +1,4 @@
-//! Agents, frameworks, tasks and roles as messages of version 1.
+//! Converts agents, frameworks, tasks and roles to v1 messages.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const PLAIN: Dialect = Dialect {
     reservations: true,
 };
 
-/// A moment.
+/// A timestamp.
 pub fn time(at: Timestamp) -> v1::TimeInfo {
     v1::TimeInfo {
         nanoseconds: Some(at.as_nanos()),
@@ -113,8 +113,8 @@ pub fn drain(drain: &DrainEntry) -> v1::DrainInfo {
     }
 }
 
-/// A framework as it subscribed, with its id. What did not subscribe by this border has the fields
-/// that are known of it.
+/// The `FrameworkInfo` of a subscription, with its id. For a framework that did not subscribe
+/// through this API, it has only the known fields.
 pub fn framework_info(id: &FrameworkId, info: &FrameworkInfo) -> v1::FrameworkInfo {
     let id = Some(framework_id(id));
     if !info.raw.is_empty() {
@@ -209,7 +209,7 @@ pub fn task(task: &TaskEntry<'_>) -> v1::Task {
     }
 }
 
-/// Of which task something was said.
+/// Identifies the task of a status update.
 #[derive(Clone, Debug)]
 pub struct Whose<'a> {
     /// Its id.
@@ -218,11 +218,11 @@ pub struct Whose<'a> {
     pub agent: AgentId,
     /// Its sandbox.
     pub container: ContainerId,
-    /// Its executor; none of a command task.
+    /// Its executor. `None` for a command task.
     pub within: Option<Within>,
 }
 
-/// One thing that was said of a task on an agent with that address.
+/// One status update of a task on an agent with this address.
 pub fn status(
     entry: &StatusEntry<'_>,
     whose: &Whose<'_>,
@@ -295,7 +295,7 @@ pub fn metrics(metrics: &[(String, f64)]) -> Vec<v1::Metric> {
     metrics.iter().map(metric).collect()
 }
 
-/// An operation that is done.
+/// A finished operation.
 pub fn operation(entry: &OperationEntry<'_>) -> v1::Operation {
     let status = event::operation_status(&OperationStatus {
         operation: Arc::from(entry.id),

@@ -1,4 +1,4 @@
-//! What an agent says of itself has the shape of Mesos'.
+//! An agent's responses have the same shape as Mesos'.
 
 use std::sync::Arc;
 
@@ -107,8 +107,8 @@ fn answers_have_the_shape_of_mesos() {
     }
 }
 
-/// Every key that a recorded object has is in ours with the same kind of value, those apart that an
-/// agent of ours does not know.
+/// Asserts that `ours` has every key of a recorded object, with the same type, except those in
+/// `unknown`.
 fn assert_covers(ours: &Value, theirs: &Value, unknown: &[&str], at: &str) {
     let (Some(ours), Some(theirs)) = (ours.as_object(), theirs.as_object()) else {
         panic!("{at} is no object");
@@ -227,7 +227,7 @@ fn containers_have_the_shape_of_mesos() {
         assert_eq!(ours[same], theirs[same], "{same}");
     }
     assert_covers(ours, theirs, &[], "container");
-    // Mesos adds what its executor holds besides.
+    // Mesos adds the resources of its executor.
     let (mut used, mut theirs) = (
         ours["resource_statistics"].clone(),
         theirs["resource_statistics"].clone(),
@@ -252,7 +252,7 @@ fn what_is_in_a_container_is_listed_after_it() {
         path: ContainerPath::new(names(path)).unwrap(),
         pid: 7,
     };
-    // Recorded of the task that runs.
+    // The id of the running task in the recording.
     let own = "539c5148-7d26-427e-8257-b67ed0b645fd";
     let within = [inner(&[own, "a"]), inner(&["other", "b"])];
     let json = with_state(|agent| containers(agent, &within, Codec::Json).concat());

@@ -34,7 +34,7 @@ fn the_answers_are_those_of_mesos() {
     }
 }
 
-/// What a master would answer; the ledger's part is played from the recordings.
+/// A master's response. The ledger's part is replayed from the recordings.
 fn answer(exchange: &Exchange, content_type: Option<&str>, body: &[u8]) -> (u16, String) {
     let head = Head {
         method: &exchange.method,
@@ -74,7 +74,7 @@ fn answer(exchange: &Exchange, content_type: Option<&str>, body: &[u8]) -> (u16,
     }
 }
 
-/// The main framework, as far as an update may not change it.
+/// The immutable fields of the main framework.
 fn subscribed() -> shoal_api::FrameworkInfo {
     let body = r#"{"type":"SUBSCRIBE","subscribe":{"framework_info":
         {"user":"root","name":"trace-fw","checkpoint":true}}}"#;
@@ -124,7 +124,7 @@ fn a_framework_without_a_stream_is_told_before_its_header_is_looked_at() {
     assert_eq!(call.admit(Some(&gone), None).unwrap_err().status(), 403);
 }
 
-/// As with the allocator that comes with Mesos: the call is taken, and the ledger hears nothing of it.
+/// As with Mesos' default allocator, the call is accepted and never reaches the ledger.
 #[test]
 fn a_request_for_resources_is_taken_without_an_effect() {
     let framework = json!({"value": FRAMEWORK});

@@ -1,4 +1,4 @@
-//! Executors as a real Mesos was recorded with one: their calls, their events, and what their framework is told.
+//! Compares executor calls, events and status updates with recordings of a real Mesos.
 
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ fn host() -> Host {
     }
 }
 
-/// Everything of an event but the container's id, which is minted.
+/// An event without the container's id, which is generated.
 fn written(event: &v1::executor::Event) -> Value {
     let text = executor::record(event, Codec::Json);
     let text = std::str::from_utf8(&text)
@@ -99,7 +99,7 @@ fn written(event: &v1::executor::Event) -> Value {
     told(text.1)
 }
 
-/// What of an event's text is the same here: resources are in order of name.
+/// Normalizes a recorded event: its resources are sorted by name.
 fn told(text: &str) -> Value {
     let mut value = comparable(text);
     if let Some(subscribed) = value.get_mut("subscribed") {
@@ -161,7 +161,7 @@ fn reported() -> ExecutorUpdate {
     update
 }
 
-/// Its framework is told the same with what its agent adds.
+/// The framework gets the executor's update, with the fields that the agent adds.
 #[test]
 fn what_an_executor_says_reaches_its_framework() {
     let (golden, update) = (golden(), reported());
@@ -217,7 +217,7 @@ fn calls_that_make_no_sense_are_refused() {
     let golden = golden();
     for call in golden["calls"].as_array().unwrap() {
         let body = call["body"].as_str().unwrap();
-        // What the agent refuses it refuses later.
+        // The agent rejects these later, after decoding.
         assert!(
             executor::receive(&head(), body.as_bytes()).is_ok(),
             "{body}"
@@ -313,7 +313,7 @@ fn group(kind: &str, change: impl Fn(&mut Value)) -> Value {
     })
 }
 
-/// What is changed of a group, and what the refusal says.
+/// A change to a group, and the expected error.
 type Case<'a> = (&'a dyn Fn(&mut Value), &'a str);
 
 #[test]

@@ -1,5 +1,5 @@
-//! Resources in every format of Mesos, tried on many of them drawn from a seed: what is written is read
-//! back, and old and new clients mean the same.
+//! Tests with seeded random resources in every Mesos format: they round-trip, and the old and new
+//! formats agree.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ fn principal(rng: &mut Prng) -> Option<Principal> {
         .then(|| Principal::new("op").expect("a name"))
 }
 
-/// A stack of so many reservations; only the bottom can be static.
+/// A stack of `height` reservations. Only the bottom one can be static.
 fn reservations(rng: &mut Prng, height: u64) -> Vec<Reservation> {
     let roles = ["web", "web/front", "web/front/a"];
     let stack = roles.iter().take(height as usize).enumerate();
@@ -108,7 +108,7 @@ fn one(rng: &mut Prng, most: u64) -> Resources {
     Resources::from_list([resource]).expect("it is valid")
 }
 
-/// Through bytes, as it goes over the wire.
+/// Encodes and decodes resources.
 fn carried(wire: &[v1::Resource], codec: Codec) -> Vec<v1::Resource> {
     wire.iter()
         .map(|resource| {
@@ -122,7 +122,7 @@ fn carried(wire: &[v1::Resource], codec: Codec) -> Vec<v1::Resource> {
 fn every_format_is_read_as_it_was_written() {
     let mut rng = Prng::new(43);
     for _ in 0..shoal_testkit::scaled(300, 3_000) {
-        // The old form has room for one reservation, and who reads no other is offered no other.
+        // The old form holds one reservation, and its clients are never offered more.
         for (reservations, most) in [(true, 3), (false, 1)] {
             let resources = one(&mut rng, most);
             for allocation_info in [true, false] {
@@ -138,7 +138,7 @@ fn every_format_is_read_as_it_was_written() {
                 }
             }
         }
-        // Listings say both forms at once, and what they say can be sent back.
+        // Listings have both forms, and can be sent back.
         let resources = one(&mut rng, 3);
         let listed = of_nobody(&resources);
         assert_eq!(from_wire(&listed), Ok((resources, None)), "{listed:?}");

@@ -45,7 +45,8 @@ fn calls_survive_both_codecs() {
         };
         for codec in [Codec::Json, Codec::Protobuf] {
             let back: Call = codec.decode(&codec.encode(&call)).expect(&exchange.name);
-            // An unset field with a default comes back set, so the second writing is compared.
+            // An unset field with a default is set after a round trip, so compare the second
+            // encoding.
             assert_eq!(
                 codec.encode(&back),
                 codec.encode(&call),

@@ -1,4 +1,4 @@
-//! Bad input is refused, and never more than that.
+//! Bad input is rejected, and causes no panic or hang.
 
 use proptest::prelude::*;
 use shoal_mesos::call::{Head, receive};
@@ -16,7 +16,7 @@ fn offer(codec: Codec, body: &[u8]) {
         content_type: Some(codec.media_type()),
         ..Head::default()
     };
-    // Only that it comes back matters.
+    // It only has to return.
     let _ = receive(&head, body);
 }
 

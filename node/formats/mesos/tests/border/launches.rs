@@ -1,4 +1,4 @@
-//! Tasks to launch: what is valid, what is refused with which text, what cannot run yet.
+//! Task launches: valid ones, invalid ones with their messages, and unsupported features.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::admitted;
 const AGENT: &str = "d57482ac-1e1d-44cb-912a-2e916fc1add9-S0";
 const OFFER: &str = "d57482ac-1e1d-44cb-912a-2e916fc1add9-O7";
 
-/// Sends a call of framework `f` through both gates.
+/// Sends a call of framework `f` through `receive` and `admit`.
 fn call(body: &Value) -> Result<Call, Refusal> {
     let mut body = body.clone();
     body["framework_id"] = json!({"value": "f"});
@@ -31,7 +31,7 @@ fn call(body: &Value) -> Result<Call, Refusal> {
     }
 }
 
-/// What the launches of an ACCEPT with these operations are.
+/// The launches of an ACCEPT with these operations.
 pub fn accept(operations: &Value) -> Result<Vec<Launch>, Refusal> {
     let body = json!({
         "type": "ACCEPT",
@@ -43,7 +43,7 @@ pub fn accept(operations: &Value) -> Result<Vec<Launch>, Refusal> {
     })
 }
 
-/// What a task takes.
+/// The resources of the test task.
 pub fn resources() -> Value {
     json!([
         {"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.1}},
@@ -51,7 +51,7 @@ pub fn resources() -> Value {
     ])
 }
 
-/// A task that can run, with some fields set to other values; null takes one away.
+/// A valid task with these changes. A null removes a field.
 pub fn task(changes: &Value) -> Value {
     let mut task = json!({
         "name": "n",
@@ -73,7 +73,7 @@ fn launch(changes: &Value) -> Launch {
     launches.remove(0)
 }
 
-/// What a valid task with these changes is.
+/// The spec of a valid task with these changes.
 pub fn spec(changes: &Value) -> Arc<TaskSpec> {
     match launch(changes) {
         Launch::Task { spec, .. } | Launch::TaskIn { spec, .. } => spec,
@@ -84,7 +84,7 @@ pub fn spec(changes: &Value) -> Arc<TaskSpec> {
     }
 }
 
-/// Why a task with these changes is none.
+/// The error for an invalid task with these changes.
 pub fn why(changes: &Value) -> Arc<str> {
     match launch(changes) {
         Launch::Invalid { why, .. }
@@ -153,7 +153,7 @@ fn a_plain_task_keeps_all_that_was_sent() {
     assert_eq!(raw.labels.as_ref().unwrap().labels[0].key(), "k");
     assert!(raw.discovery.is_some() && raw.kill_policy.is_some());
     assert_eq!(raw.data(), b"hi");
-    // These the spec has.
+    // The spec already has these fields.
     assert_eq!((raw.command, raw.task_id), (None, None));
     assert!(raw.resources.is_empty());
 }

@@ -28,7 +28,7 @@ fn text_of(write: impl FnOnce(&mut dyn FnMut(Bytes))) -> (String, usize) {
 #[test]
 fn the_state_has_the_shape_of_mesos() {
     let mut theirs = ours(include_bytes!("../golden/state.json"));
-    // Who has none to show shows none, as to a caller that may not see them.
+    // A master without flags omits the key, as for a caller that may not see them.
     theirs.as_object_mut().unwrap().remove("flags");
     let (text, _) = text_of(|sink| state(&identity(), &Recorded::v0(), sink));
     assert_eq!(comparable(&text), theirs);
@@ -126,7 +126,7 @@ fn the_health_the_limits_and_the_executors_container_of_a_task_are_listed() {
     let executor = ContainerId::of(source.agents[0].0, launch);
     assert_eq!(*parent, executor.to_string());
 
-    // What no process reached has no container, and no health.
+    // A status from the master has no container and no health.
     source.source = Source::Master;
     source.tasks[0].said[1].0 = TaskState::Lost;
     let (text, _) = text_of(|sink| frameworks(&source, None, sink));

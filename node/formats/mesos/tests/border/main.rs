@@ -1,4 +1,5 @@
-//! The border as a client sees it: recorded exchanges with a real Mesos, its rules, and bad input.
+//! Tests the API from a client's side: exchanges recorded with a real Mesos, its rules, and bad
+//! input.
 
 mod agents;
 mod exchanges;
@@ -32,15 +33,15 @@ pub struct Exchange {
     pub name: String,
     /// `POST`, mostly.
     pub method: String,
-    /// The header of that name.
+    /// The `Content-Type` header.
     pub content_type: Option<String>,
-    /// The header of that name.
+    /// The `Accept` header.
     pub accept: Option<String>,
     /// The header `Mesos-Stream-Id`.
     pub stream: Option<String>,
-    /// As sent.
+    /// The request body.
     pub body: String,
-    /// Of the answer.
+    /// The status of the response.
     pub status: u16,
     /// The body of the answer, or the message of the ERROR event that is all of its stream.
     pub text: String,
@@ -59,7 +60,7 @@ pub fn events() -> impl Iterator<Item = &'static str> {
     include_str!("../golden/events.jsonl").lines()
 }
 
-/// A call of a framework on its own stream, sent through both gates.
+/// Sends a framework's call on its own stream through `receive` and `admit`.
 pub fn admitted(call: &Value) -> Result<Admitted, Refusal> {
     let stream = "7614c3a2-da41-4979-87ec-46ae20290c56";
     let head = Head {

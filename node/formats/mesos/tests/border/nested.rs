@@ -1,4 +1,4 @@
-//! Calls about containers within tasks: what they must have, and what comes of them.
+//! The validation and the results of calls about nested containers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Networks of tasks: what can be asked for, and how a task is found in what it got.
+//! Task networks: the accepted requests, and the reported addresses.
 
 use std::sync::Arc;
 

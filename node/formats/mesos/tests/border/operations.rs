@@ -82,7 +82,7 @@ fn short_answers_have_the_shape_of_mesos() {
     );
 }
 
-/// A long answer is held in pieces, whose lengths stand before them where the encoding wants it.
+/// A long response is held in chunks, with length prefixes where the encoding needs them.
 #[test]
 fn a_long_answer_comes_in_pieces() {
     let mut source = Recorded::operator();
@@ -221,13 +221,14 @@ fn bad_calls_are_refused_as_by_mesos() {
         .iter()
         .any(|words| exchange.text.starts_with(words));
         if !by_the_border {
-            // What the state of the cluster refused is a call that makes sense by itself.
+            // A call that Mesos rejected because of the cluster's state passes stateless
+            // validation.
             refused.expect(&exchange.name);
             continue;
         }
         let refusal = refused.expect_err(&exchange.name);
         assert_eq!(refusal.status(), exchange.status, "{}", exchange.name);
-        // Of JSON that ends too early we quote the last character, and Mesos nothing.
+        // For truncated JSON, Shoal quotes the last character and Mesos quotes nothing.
         let text = refusal.to_string();
         assert!(
             text.starts_with(exchange.text.trim()),
@@ -273,7 +274,7 @@ fn an_agent_and_old_names_are_understood() {
     }
 }
 
-/// An unknown name of a call reads as no type at all, whatever it asks for.
+/// An unknown call name decodes as a missing type, regardless of the other fields.
 #[test]
 fn every_call_names_what_it_lacks() {
     let post = Head {
@@ -299,7 +300,7 @@ fn every_call_names_what_it_lacks() {
         lacking += 1;
     }
     assert_eq!(lacking, 22);
-    // One that is called so is known, and not served.
+    // The literal type `UNKNOWN` is valid, but unsupported.
     assert!(to_master(&post, br#"{"type":"UNKNOWN"}"#).is_ok());
     assert!(to_agent(&post, br#"{"type":"UNKNOWN"}"#).is_ok());
     let disk = r#"{"name":"disk","type":"SCALAR","scalar":{"value":1}}"#;

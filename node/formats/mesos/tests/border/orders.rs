@@ -1,5 +1,5 @@
-//! Orders about agents: what their resources are reserved for, how long a drain may take, in every form; and a
-//! drained agent looks as the recorded one.
+//! Operator calls about agents: reservations, drain grace periods in every form, and a drained
+//! agent against its recording.
 
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ fn a_grace_period_is_a_text_or_an_object() {
     assert_eq!(drain(r#""1.5secs""#), Ok((1, 500_000_000)));
     assert_eq!(drain(r#"{"seconds":600}"#), Ok((600, 0)));
     assert_eq!(drain(r#"{"seconds":1,"nanos":7}"#), Ok((1, 7)));
-    // As Mesos does: what it does not know it skips.
+    // Like Mesos, it skips unknown fields.
     assert_eq!(drain(r#"{"nanoseconds":2000000000}"#), Ok((0, 0)));
     for bad in [r#""soon""#, r#""-5s""#, "5", "[]", "true"] {
         assert!(drain(bad).is_err(), "{bad}");

@@ -38,7 +38,7 @@ pub struct RecordedTask {
     pub container: ContainerId,
 }
 
-/// A recorded cluster of two agents and a framework with a task that runs and one that ended.
+/// A recorded cluster of two agents, and a framework with one running and one terminated task.
 #[derive(Debug)]
 pub struct Recorded {
     pub agents: Vec<(AgentId, AgentInfo, Timestamp)>,
@@ -51,7 +51,7 @@ pub struct Recorded {
     pub quotas: Vec<(Role, Quota)>,
     /// How often the running task is listed.
     pub copies: usize,
-    /// Who says what is said of tasks.
+    /// The source of the tasks' status updates.
     pub source: shoal_api::Source,
 }
 
@@ -268,7 +268,7 @@ impl Recorded {
         }
     }
 
-    /// Where both tasks are.
+    /// The agent of both tasks.
     fn busy(&self) -> &(AgentId, AgentInfo, Timestamp) {
         &self.agents[0]
     }
@@ -429,16 +429,16 @@ pub fn operator_identity() -> Identity<'static> {
     of(OPERATOR, 1_795_336_466_410_650, 1_795_336_466_411_941)
 }
 
-/// What of a document is ours, too.
+/// Parses a document, and removes the fields that Shoal does not write.
 pub fn ours(text: &[u8]) -> Value {
     let mut value = comparable(std::str::from_utf8(text).unwrap());
     without_what_is_not_ours(&mut value);
     value
 }
 
-/// Takes away what a recording has and ours has not: where Mesos keeps its files, its settings, the
-/// process of an executor in a status, a field of an agent that is in no message of version 1. Sorts resources, whose order
-/// says nothing.
+/// Removes the recorded fields that Shoal lacks: Mesos' directories and settings, the executor's
+/// pid in a status, and an agent field that no v1 message has. Also sorts resources, whose order
+/// has no meaning.
 fn without_what_is_not_ours(value: &mut Value) {
     match value {
         Value::Object(fields) => {

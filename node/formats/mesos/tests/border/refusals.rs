@@ -1,4 +1,4 @@
-//! Resources, executors and groups that make no sense, each with the whole text that its framework is told.
+//! Invalid resources, executors and groups, each with the full message that its framework gets.
 //!
 //! Source: facts 3.21 to 3.23 and section 8.
 
@@ -7,10 +7,10 @@ use shoal_api::call::Launch;
 
 use crate::launches::{accept, resources, task, why};
 
-/// What is wrong, and what is told of it.
+/// An invalid input, and its error message.
 type Case = (Value, &'static str);
 
-/// One that is valid, with these fields set to other values; null takes one away.
+/// Applies these changes to a valid value. A null removes a field.
 fn changed(mut valid: Value, changes: &Value) -> Value {
     for (name, value) in changes.as_object().expect("changes are an object") {
         valid[name] = value.clone();
@@ -180,7 +180,7 @@ fn each_resource_that_makes_no_sense_is_told_so() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// An executor that a group can have, with these changes.
+/// A valid executor for a group, with these changes.
 fn executor(changes: &Value) -> Value {
     let mut held = resources();
     let list = held.as_array_mut().expect("resources are a list");
@@ -189,7 +189,7 @@ fn executor(changes: &Value) -> Value {
     changed(valid, changes)
 }
 
-/// Executors that no group can have.
+/// Executors that are invalid for a group.
 fn executors() -> Vec<Case> {
     let docker = json!({ "type": "DOCKER", "docker": { "image": "i" } });
     vec![
@@ -243,7 +243,7 @@ fn executors() -> Vec<Case> {
     ]
 }
 
-/// Tasks that cannot be the second one of a group.
+/// Tasks that are invalid as the second member of a group.
 fn members() -> Vec<Case> {
     let own_groups = json!({ "type": "MESOS", "linux_info": { "share_cgroups": false } });
     vec![

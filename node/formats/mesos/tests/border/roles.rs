@@ -1,4 +1,4 @@
-//! What operators say of roles, as Mesos reads and refuses it.
+//! Weights and quotas are parsed and rejected as in Mesos.
 
 use std::sync::Arc;
 

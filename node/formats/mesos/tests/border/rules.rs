@@ -261,7 +261,7 @@ fn errors_say_where_the_parser_stopped() {
         "Failed to parse body into JSON: Parsed JSON included non-whitespace trailing \
          characters: x"
     );
-    // What does not fit a field is reported only if the rest is JSON.
+    // A field error is reported only if the rest of the body is valid JSON.
     assert!(text(r#"{"type":{}, bad"#).contains("syntax error"));
     assert!(text(r#"{"type":{}}"#).contains("Not expecting a JSON object for field 'type'"));
 }

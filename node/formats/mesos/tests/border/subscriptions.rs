@@ -1,4 +1,4 @@
-//! Who subscribes, and the text of the ERROR event where that makes no sense.
+//! Subscriptions, and the ERROR messages for invalid ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +98,7 @@ fn a_principal_that_was_proved_is_filled_in() {
     assert_eq!(info.principal, Some(proved));
 }
 
-/// A framework with a least offer of its own in the role `*`, and in one that it does not have.
+/// A framework with minimum offer sizes for the role `*`, and for a role that it lacks.
 fn wanting(quantities: &Value) -> Value {
     let least = json!({"min_allocatable_resources": {"quantities": quantities}});
     json!({"user": "u", "name": "n", "offer_filters": {"*": least, "elsewhere": {
@@ -126,7 +126,7 @@ fn the_least_offer_is_read_for_its_own_roles() {
     let wanted = ["cpus:0.5; mem:64", "gpus:1"].map(str::to_owned).to_vec();
     assert_eq!(least(&quantities, &json!({})), (wanted.clone(), 0));
     assert_eq!(least(&json!([]), &json!({})), (Vec::new(), 0));
-    // What it said of agents stands beside that.
+    // Its offer constraints are kept beside the minimum.
     assert_eq!(least(&quantities, &json!({"*": {}})), (wanted, 1));
     let silent = json!({"user": "u", "name": "n", "offer_filters": {"*": {}}});
     let silent = whole(&json!({"framework_info": silent}), None).unwrap();
@@ -283,7 +283,7 @@ fn constraints_that_make_no_sense_are_told() {
     }
 }
 
-/// What an update becomes on its way to the ledger.
+/// The update that is passed to the ledger.
 fn updated(update: &Value, outer: &str) -> Result<FrameworkUpdate, (u16, String)> {
     let body = json!({"type": "UPDATE_FRAMEWORK", "framework_id": {"value": outer},
         "update_framework": update});

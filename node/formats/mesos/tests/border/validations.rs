@@ -1,8 +1,8 @@
-//! Each validation of Mesos that a client can meet at this border, by the number that it has in the
-//! collection of facts, with the exact status or text.
+//! Each Mesos validation that a client can trigger here, by its number in the collected facts, with
+//! the exact status or message.
 //!
-//! What needs the ledger to be judged (offers, duplicates, what is available) stands in the transcripts of
-//! `scheduler/offers`; what needs a connection, in the tests of real clusters.
+//! The transcripts of `scheduler/offers` cover the checks that need the ledger (offers, duplicates,
+//! available resources). The tests of real clusters cover those that need a connection.
 
 use serde_json::{Value, json};
 use shoal_api::Principal;
@@ -60,7 +60,7 @@ fn ids_and_times() -> Vec<Case> {
         id(&there),
         "ID must not be greater than 255 characters",
     ));
-    // The longest that is valid fails for something else.
+    // The longest valid id passes, and the task fails a later check.
     let both = json!({ "task_id": { "value": here }, "command": null });
     let lacks =
         "Task should have at least one (but not both) of CommandInfo or ExecutorInfo present";
@@ -368,7 +368,7 @@ fn each_task_that_makes_no_sense_is_told_so_in_the_words_of_mesos() {
     let mut wrong = Vec::new();
     for (number, changes, text) in all.into_iter().flatten() {
         let told = why(&changes);
-        // Where the rest is our own words, the text here ends with a space.
+        // An expected message that ends with a space is a prefix; the rest is Shoal's own wording.
         let same = match text.ends_with(' ') {
             true => told.starts_with(text),
             false => &*told == text,
@@ -380,7 +380,7 @@ fn each_task_that_makes_no_sense_is_told_so_in_the_words_of_mesos() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// 3.20 and 3.21: the first failure is told, in the order of Mesos.
+/// 3.20 and 3.21: the first failure in Mesos' order is reported.
 #[test]
 fn the_order_of_the_checks_is_that_of_mesos() {
     let mut task = json!({
@@ -418,7 +418,7 @@ fn the_order_of_the_checks_is_that_of_mesos() {
     }
 }
 
-/// Sends a request and gives the status of its refusal, or 0 if it is none.
+/// Sends a request, and returns the status of its error, or 0 on success.
 fn status(head: &Head<'_>, body: &str) -> u16 {
     match receive(head, body.as_bytes()) {
         Ok(Request::Subscribe { .. } | Request::Call(_)) => 0,
@@ -426,7 +426,7 @@ fn status(head: &Head<'_>, body: &str) -> u16 {
     }
 }
 
-/// 1.5 to 1.8: of several faults the first in Mesos' order is answered.
+/// 1.5 to 1.8: of several faults, the first in Mesos' order is reported.
 #[test]
 fn the_order_of_the_answers_is_that_of_mesos() {
     let nothing = Head {
@@ -462,7 +462,7 @@ fn the_order_of_the_answers_is_that_of_mesos() {
     }
 }
 
-/// 2.1: who subscribes as somebody else is refused before there is a stream.
+/// 2.1: a subscription under another principal is rejected before a stream opens.
 #[test]
 fn a_subscriber_is_who_it_proved_to_be() {
     let proved = Principal::new("p").expect("the word is well formed");

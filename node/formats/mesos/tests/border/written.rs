@@ -1,4 +1,4 @@
-//! Notices become the events that Mesos sent in the same place.
+//! Notices are encoded like the events that Mesos sent in the same situation.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -82,7 +82,7 @@ fn recorded(texts: &[&str]) -> &'static str {
         .unwrap_or_else(|| panic!("no recorded event holds {texts:?}"))
 }
 
-/// As a master of Mesos 1.11 told it.
+/// Recorded from a Mesos 1.11 master.
 #[test]
 fn inverse_offers_are_written_as_by_mesos() {
     let id = |number: u64| -> OfferId {
