@@ -1,5 +1,5 @@
-//! Definitions of apps: read, checked, completed with Marathon's defaults, and kept as text beside what a scheduler
-//! understands of them. Source: 8.
+//! Parses and validates app definitions, and adds Marathon's defaults. The JSON is stored beside
+//! the spec that the scheduler uses. Source: 8.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +27,9 @@ use crate::problem::{Detail, Problem};
 use crate::secrets::demand;
 use crate::volumes::mounts;
 
-/// What no app may be called: these are routes below it. Source: 1.2.
+/// The names that an app cannot have, because they are routes below an app. Source: 1.2.
 const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
-/// What a task asks for where it does not say, and the least of each.
+/// The name, the default and the minimum of each task resource.
 pub(crate) const TASK: [(&str, f64, f64); 4] = [
     ("cpus", 1.0, 0.001),
     ("mem", 128.0, 0.0),
@@ -37,12 +37,12 @@ pub(crate) const TASK: [(&str, f64, f64); 4] = [
     ("gpus", 0.0, 0.0),
 ];
 
-/// A definition that makes sense.
+/// A validated app or pod definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct App {
     /// Its path.
     pub id: ServiceId,
-    /// All of it.
+    /// The parsed definition.
     pub spec: ServiceSpec,
 }
 
@@ -52,7 +52,7 @@ impl From<CompiledService> for App {
     }
 }
 
-/// What a client sends of an app, put over what there is: each field that is given replaces the old one.
+/// Applies a partial update to a stored app: each given field replaces the stored one.
 pub fn merge(old: &ServiceSpec, given: &Map<String, Value>) -> Map<String, Value> {
     let mut merged = stored(old);
     merged.insert("instances".to_owned(), json!(old.instances));
@@ -83,10 +83,10 @@ pub fn stored(spec: &ServiceSpec) -> Map<String, Value> {
     stored(&App::read_leniently(&id, &crate::render("", &service)).0)
 }
 
-/// Reads a path that may be relative to a group.
+/// Resolves a path that may be relative to a group.
 ///
 /// # Errors
-/// What is wrong with it, as Marathon says that. Source: 1.2.
+/// Marathon's message for an invalid path. Source: 1.2.
 pub fn resolve(base: &str, id: &str) -> Result<ServiceId, String> {
     const SEGMENT: &str = r"^(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|(\.|\.\.)$";
     let path = absolute(base, id);
@@ -98,10 +98,10 @@ pub fn resolve(base: &str, id: &str) -> Result<ServiceId, String> {
     })
 }
 
-/// Reads the path of what something needs: an app, or a group, which may be the root.
+/// Resolves the path of a dependency: an app, or a group, which may be the root.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The path is invalid.
 pub(crate) fn needed(base: &str, id: &str) -> Result<String, String> {
     match absolute(base, id) {
         path if path == "/" => Ok(path),
@@ -109,7 +109,7 @@ pub(crate) fn needed(base: &str, id: &str) -> Result<String, String> {
     }
 }
 
-/// A path from the root, with `..` taken out.
+/// The absolute path, with `..` resolved.
 pub fn absolute(base: &str, id: &str) -> String {
     let whole = match id.starts_with('/') {
         true => id.to_owned(),
@@ -127,10 +127,10 @@ pub fn absolute(base: &str, id: &str) -> String {
 }
 
 impl App {
-    /// Reads the definition of an app; `path` is where it stands in the document.
+    /// Parses an app definition. `path` is its position in the document.
     ///
     /// # Errors
-    /// Everything that is wrong with it, at once.
+    /// All validation errors together.
     pub fn read(id: ServiceId, given: &Map<String, Value>, path: &str) -> Result<App, Problem> {
         let mut mistakes = Mistakes::default();
         let given = canonical(into_labels(given), OF_APPS);
@@ -168,16 +168,16 @@ impl App {
         (spec, mistakes.finish())
     }
 
-    /// Reads an app with its own id, of a document of its own.
+    /// Parses a document that is one app, including its id.
     ///
     /// # Errors
-    /// The same, or there is no valid id.
+    /// As for [`read`], or the id is missing or invalid.
     pub fn read_named(given: &Map<String, Value>) -> Result<App, Problem> {
         App::read(own_id(given)?, given, "")
     }
 }
 
-/// The path that a document says to be its own.
+/// The `id` of a document.
 pub(crate) fn own_id(given: &Map<String, Value>) -> Result<ServiceId, Problem> {
     let detail = |error| Detail {
         path: "/id".to_owned(),
@@ -195,7 +195,7 @@ pub(crate) fn own_id(given: &Map<String, Value>) -> Result<ServiceId, Problem> {
     }
 }
 
-/// Reads one definition, and writes it as it is kept.
+/// Parses one definition, and builds its stored form.
 pub(crate) struct Reader<'a> {
     pub(crate) id: &'a ServiceId,
     pub(crate) fields: Fields<'a, 'a>,
@@ -291,7 +291,7 @@ impl Reader<'_> {
         self.out.insert(name.to_owned(), value);
     }
 
-    /// What cannot be given is refused, never dropped.
+    /// Rejects unsupported fields, so that none is silently ignored.
     fn refuse_unsupported(&mut self) {
         let is_plain = |name: &str, value: &Value| {
             let is_command = value == "" || value == "//cmd";
@@ -307,7 +307,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What it uses, with the default and the least of each.
+    /// Parses the resources in `wanted`, which has the name, the default and the minimum of each.
     pub(crate) fn resources(&mut self, wanted: &[(&str, f64, f64)]) -> Resources {
         let mut all = Resources::new();
         for (name, default, least) in wanted.iter().copied() {
@@ -319,7 +319,7 @@ impl Reader<'_> {
                 continue;
             };
             self.put(name, number(value));
-            // Names differ, so that nothing can clash.
+            // The names are distinct, so this cannot fail.
             let _ = all.add(&Resources::scalar_of(name, amount));
         }
         all
@@ -429,7 +429,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Source: 9.
+    /// Parses `constraints`. Source: 9.
     fn constraints(&mut self) -> Vec<Constraint> {
         let mut read = Vec::new();
         let list = self.fields.list("constraints", self.mistakes);
@@ -446,7 +446,7 @@ impl Reader<'_> {
         read
     }
 
-    /// What is fetched, by the list of that name.
+    /// Parses the downloads in the list `name`, or in the legacy `uris`.
     pub(crate) fn uris(&mut self, name: &str) -> Vec<Uri> {
         let (mut uris, mut shown) = (Vec::new(), Vec::new());
         let legacy = self.fields.texts("uris", self.mistakes);
@@ -496,7 +496,7 @@ impl Reader<'_> {
         uris.collect()
     }
 
-    /// By the object of that name.
+    /// Parses the upgrade strategy in the object `name`.
     pub(crate) fn upgrade(&mut self, name: &str) -> Upgrade {
         let given = self.fields.object(name, self.mistakes);
         let given = given.cloned().unwrap_or_default();
@@ -521,7 +521,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Source: 10.4. The names are those of the first wait and of the longest.
+    /// Parses the launch backoff. `names` are the keys of the initial and the maximum delay.
+    /// Source: 10.4.
     pub(crate) fn backoff(&mut self, names: [&str; 2]) -> Backoff {
         let mut of = |name, default| {
             let given = self.fields.seconds(name, self.mistakes);
@@ -544,7 +545,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Source: 10.5.
+    /// Parses `unreachableStrategy`. Source: 10.5.
     pub(crate) fn unreachable(&mut self) -> Unreachable {
         if self.fields.get("unreachableStrategy") == Some(&json!("disabled")) {
             self.put("unreachableStrategy", json!("disabled"));
@@ -612,7 +613,7 @@ fn all(demands: [Option<Demand>; 3]) -> Vec<Demand> {
     demands.into_iter().flatten().collect()
 }
 
-/// Stands for everything that instances are replaced for.
+/// A hash of the fields whose change replaces the instances.
 pub(crate) fn config_of(definition: &Map<String, Value>) -> u64 {
     let mut config = definition.clone();
     if let Some(labels) = config.get_mut("labels").and_then(Value::as_object_mut) {
@@ -625,7 +626,7 @@ pub(crate) fn config_of(definition: &Map<String, Value>) -> u64 {
     xxhash_rust::xxh3::xxh3_64(Value::Object(config).to_string().as_bytes())
 }
 
-/// Source: Marathon, what it unpacks when nothing is said.
+/// Whether Marathon extracts this URI by default.
 fn is_archive(uri: &str) -> bool {
     let ends = [
         ".tgz", ".tar.gz", ".tbz2", ".tar.bz2", ".txz", ".tar.xz", ".zip",

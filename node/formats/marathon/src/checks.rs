@@ -28,7 +28,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Source: 10.1. An instance is healthy by all of them.
+    /// Parses the health checks. An instance is healthy if all of them pass. Source: 10.1.
     pub(crate) fn health(&mut self, ports: usize) -> Vec<ServiceHealth> {
         let given = self.fields.objects("healthChecks", self.mistakes);
         if given.len() > CHECKS {
@@ -71,7 +71,7 @@ impl Reader<'_> {
         self.check_port(&probe, ports, path);
         let mut pace = self.pace(fields, (15, 60, 20));
         if !protocol.starts_with("MESOS_") && fields.get("delaySeconds").is_none() {
-            // Source: 10.2, soon after the start.
+            // The first check runs soon after the start. Source: 10.2.
             pace.delay = pace.interval.min(Duration::from_secs(5));
         }
         let grace = fields.seconds("gracePeriodSeconds", self.mistakes);
@@ -145,7 +145,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What Mesos calls a check: its result is told, and nothing follows from it.
+    /// Parses `check`. As in Mesos, its result is reported but never restarts a task.
     pub(crate) fn check(&mut self, ports: usize) -> Option<ServiceCheck> {
         let given = self.fields.object("check", self.mistakes)?;
         let path = self.fields.at("check");
@@ -191,7 +191,7 @@ impl Reader<'_> {
         Some(ServiceCheck { probe, pace })
     }
 
-    /// A command as a line for a shell, or word by word.
+    /// Parses a command, given as a shell line or as an argument vector.
     pub(crate) fn words(&mut self, fields: Fields<'_, '_>) -> Option<Command> {
         let (object, path) = (
             fields.object("command", self.mistakes),
@@ -215,7 +215,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Source: 10.3.
+    /// Parses the readiness check. Source: 10.3.
     pub(crate) fn readiness(&mut self, ports: &[ServicePort]) -> Option<Readiness> {
         let checks = self.fields.objects("readinessChecks", self.mistakes);
         if checks.len() > 1 {
@@ -278,14 +278,14 @@ fn probe_port(number: Option<u64>, index: Option<u64>) -> ProbePort {
     }
 }
 
-/// A time as it is shown.
+/// A duration as a JSON number of seconds.
 pub(crate) fn seconds(time: Duration) -> Value {
     number(time.as_secs_f64())
 }
 
-/// A probe by a protocol whose name ends in HTTP or HTTPS.
+/// The probe for a protocol whose name ends in HTTP or HTTPS.
 pub(crate) fn by_http(protocol: &str, port: ProbePort, path: &str) -> ServiceProbe {
-    // Source: Marathon, which puts the slash there if it is missing.
+    // Like Marathon, add a missing leading slash.
     let path = match path.starts_with('/') {
         true => Arc::from(path),
         false => Arc::from(format!("/{path}")),

@@ -1,4 +1,4 @@
-//! One container of a pod: what it runs, and what it has of its pod. Source: 5.
+//! Parses one container of a pod, with the settings that it inherits from the pod. Source: 5.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -24,21 +24,21 @@ use crate::checks::{by_http, seconds};
 use crate::fields::{Fields, Mistakes};
 use crate::secrets::{Sources, demand};
 
-/// What a container has of its pod.
+/// The settings that a container inherits from its pod.
 pub(crate) struct Around<'a> {
-    /// As whom it runs, unless it says that itself.
+    /// The default user.
     pub(crate) user: Option<&'a str>,
-    /// Its own variables win.
+    /// The pod's variables. The container's own override them.
     pub(crate) environment: &'a [(Arc<str>, Arc<str>)],
-    /// The same of those that are secrets.
+    /// The pod's secret variables. The container's own override them.
     pub(crate) secrets: &'a [Secret],
-    /// Where secrets come from.
+    /// The sources of the pod's secrets.
     pub(crate) sources: &'a Sources,
-    /// The same holds for its own labels.
+    /// The pod's labels. The container's own override them.
     pub(crate) labels: &'a [(Arc<str>, Arc<str>)],
-    /// By their names.
+    /// The pod's volumes, by name.
     pub(crate) volumes: &'a BTreeMap<Arc<str>, Volume>,
-    /// Those that all containers are in; that of their machine if there are none.
+    /// The networks of all containers. Empty for the host network.
     pub(crate) networks: &'a [Network],
     /// The pod's IPC mode.
     pub(crate) ipc: Option<Ipc>,
@@ -46,16 +46,16 @@ pub(crate) struct Around<'a> {
 
 /// A volume of a pod.
 pub(crate) enum Volume {
-    /// A folder that its containers share. It is there as long as they are, unless the pod keeps it.
+    /// A directory that the containers share. It is deleted with them, unless it is persistent.
     Shared,
     /// A path on the host, or in the sandbox of the container.
     Host(Mount),
-    /// A secret of this source.
+    /// A secret with this source.
     Secret(Arc<str>),
 }
 
 impl Reader<'_> {
-    /// One container; its ports come behind those of the ones before it.
+    /// Parses one container, and appends its ports to those of the earlier containers.
     pub(crate) fn pod_container(
         &mut self,
         around: &Around<'_>,
@@ -151,7 +151,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Its command; an image has one of its own.
+    /// Parses the command, which is optional if the container has an image.
     fn container_command(&mut self, has_image: bool) -> Command {
         let given = self.fields.object("exec", self.mistakes);
         let path = self.fields.at("exec");
@@ -173,12 +173,12 @@ impl Reader<'_> {
                 Command::Image { arguments }
             }
             Some(command) => command,
-            // What is wrong with it has been told.
+            // The error has been recorded already.
             None => Command::Shell(Arc::from("")),
         }
     }
 
-    /// How it is looked at. Its own endpoints are those of `ports` from `first` on.
+    /// Parses a check of the container. Its endpoints start at index `first` of `ports`.
     fn container_probe(
         &mut self,
         (given, path): (&Map<String, Value>, &str),
@@ -262,7 +262,7 @@ impl Reader<'_> {
         Some(ServiceCheck { probe, pace })
     }
 
-    /// What it finds at paths of its own.
+    /// Parses the container's volume mounts.
     fn container_mounts(&mut self, around: &Around<'_>, has_image: bool) -> Vec<Demand> {
         let (mut shared, mut mounted, mut secrets) = (Vec::new(), Vec::new(), Vec::new());
         for (object, path) in self.fields.objects("volumeMounts", self.mistakes) {
@@ -319,7 +319,7 @@ impl Reader<'_> {
         demands.into_iter().flatten().collect()
     }
 
-    /// How much it may use beyond what it asks for.
+    /// Parses the resource limits, which can exceed the requests.
     pub(crate) fn container_limits(&mut self, resources: &Resources) -> Option<Demand> {
         let given = self.fields.object("resourceLimits", self.mistakes)?;
         let path = self.fields.at("resourceLimits");
@@ -346,7 +346,7 @@ impl Reader<'_> {
         Some(Demand::ResourceLimits(limits))
     }
 
-    /// What its agent may keep of what it fetches.
+    /// The downloads that the agent may cache.
     fn kept_uris(&mut self) -> Option<Demand> {
         let artifacts = self.fields.get("artifacts").and_then(Value::as_array);
         let kept = artifacts.into_iter().flatten();
@@ -366,7 +366,7 @@ impl Reader<'_> {
         fields.seconds("killGracePeriodSeconds", self.mistakes)
     }
 
-    /// Variables of a pod, or of a container.
+    /// Parses the variables of a pod or a container.
     pub(crate) fn variables(
         &mut self,
         sources: &Sources,
@@ -385,7 +385,7 @@ impl Reader<'_> {
     }
 }
 
-/// The secrets of a pod that a container has, beside its own: all but those whose variables it says itself.
+/// The pod's secrets that a container inherits: all whose variables it does not set itself.
 fn inherited(all: &[Secret], variables: &[(Arc<str>, Arc<str>)], own: Vec<Secret>) -> Vec<Secret> {
     let is_said = |secret: &Secret| {
         let mut said = variables.iter().map(|(name, _)| name);
@@ -397,7 +397,7 @@ fn inherited(all: &[Secret], variables: &[(Arc<str>, Arc<str>)], own: Vec<Secret
     inherited
 }
 
-/// The name of something in a pod, with what is wrong with it told.
+/// Parses the `name` of an object in a pod, and records an error if it is invalid.
 pub(crate) fn name_of<'a>(fields: Fields<'a, '_>, mistakes: &mut Mistakes) -> Option<&'a str> {
     let at = fields.at("name");
     if fields.get("name").is_none() {

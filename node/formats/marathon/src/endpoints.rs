@@ -1,4 +1,5 @@
-//! Where the containers of a pod listen: on ports of their machine, or in networks that are their pod's own. Source: 5.
+//! Parses the endpoints of a pod's containers, on host ports or in the pod's own networks.
+//! Source: 5.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::limits::PORTS;
 use crate::mappings::of_host_port;
 
 impl Reader<'_> {
-    /// The ports of one container, whose pod has these networks, or is in that of its machine.
+    /// Parses the ports of one container. `networks` is empty for the host network.
     pub(crate) fn endpoints(&mut self, networks: &[Network], ports: &mut Vec<ServicePort>) {
         let mut shown = Vec::new();
         for (object, path) in self.fields.objects("endpoints", self.mistakes) {
@@ -72,7 +73,7 @@ impl Reader<'_> {
         transports: Vec<Transport>,
     ) -> ServicePort {
         let is_bridge = networks.iter().any(|network| network.name.is_none());
-        // Only its machine knows the way to a bridge.
+        // A bridge is reachable only from its host, so the endpoint needs a host port.
         let host = self.host_port(fields).or(is_bridge.then_some(0));
         let inside = fields.whole("containerPort", u16::MAX.into(), self.mistakes);
         let why = match inside {
@@ -132,7 +133,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Checks what all containers of a pod have together.
+    /// Validates the endpoints of all containers of a pod together.
     pub(crate) fn check_endpoints(&mut self, ports: &[ServicePort]) {
         let whole = self.fields.at("");
         let whole = whole.trim_end_matches('/');
@@ -169,7 +170,7 @@ impl Reader<'_> {
     }
 }
 
-/// Whether one of these is there twice.
+/// Whether there is a duplicate.
 pub(crate) fn has_twins<T: Ord>(all: impl Iterator<Item = T>) -> bool {
     let mut all: Vec<T> = all.collect();
     all.sort_unstable();
@@ -223,7 +224,7 @@ mod tests {
         assert_eq!(kept["containers"][0]["endpoints"][0]["hostPort"], 0);
         kept.insert("id".to_owned(), json!("/pod"));
         assert_eq!(App::read_named_pod(&kept).unwrap(), app);
-        // Others know the way to a network with a name.
+        // A named network is reachable from other hosts, so it needs no host port.
         let far = json!({ "mode": "container", "name": "far", "labels": { "a": "b" } });
         let app = read(far, [http, dns]).unwrap();
         assert_eq!(app.spec.networks[0].name.as_deref(), Some("far"));

@@ -1,4 +1,5 @@
-//! Reads fields of an object and gathers all that is wrong with them, so that a client hears it at once.
+//! Reads the fields of a JSON object and collects all errors, so that one response reports them
+//! together.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crate::limits::{DETAIL_BYTES, DETAILS};
 use crate::problem::{Detail, Problem};
 use crate::schema;
 
-/// What is wrong so far: with types, and with rules.
+/// The type errors and the validation errors so far.
 #[derive(Debug, Default)]
 pub struct Mistakes {
     types: Vec<Detail>,
@@ -16,20 +17,20 @@ pub struct Mistakes {
 }
 
 impl Mistakes {
-    /// A value of a wrong type at a path; the errors are those of Marathon's parser.
+    /// Records a type error at a path, with the message of Marathon's parser.
     pub fn of_type(&mut self, path: &str, error: &str) {
         push(&mut self.types, path, error);
     }
 
-    /// A rule that is broken at a path.
+    /// Records a validation error at a path.
     pub fn of_rule(&mut self, path: &str, error: impl Into<String>) {
         push(&mut self.rules, path, &error.into());
     }
 
-    /// Ends the reading.
+    /// Finishes the parse.
     ///
     /// # Errors
-    /// Everything that is wrong; types come first, as nothing can be said of what has none.
+    /// The collected errors. Type errors take precedence, because such values cannot be validated.
     pub fn finish(self) -> Result<(), Problem> {
         if !self.types.is_empty() {
             return Err(Problem::Types(self.types));
@@ -51,16 +52,16 @@ fn push(list: &mut Vec<Detail>, path: &str, error: &str) {
     }
 }
 
-/// No process can be given a text with a NUL in it, so that an app with one would fail for ever.
+/// Rejects a string with a NUL byte. It cannot be passed to a process, so every launch would fail.
 pub(crate) fn refuse_nul(text: &str, path: impl FnOnce() -> String, mistakes: &mut Mistakes) {
     if text.contains('\0') {
         mistakes.of_rule(&path(), "must not contain a NUL character");
     }
 }
 
-/// A number as clients read it: those in Go take no decimals for a whole one.
+/// A JSON number. A whole number has no decimal point, which Go clients would reject.
 pub(crate) fn number(value: f64) -> Value {
-    /// Up to there each whole number is exact.
+    /// Every integer up to this is exact in an `f64`.
     const EXACT: f64 = 9e15;
     match value.fract() == 0.0 && value.abs() < EXACT {
         true => json!(value as i64),
@@ -68,7 +69,7 @@ pub(crate) fn number(value: f64) -> Value {
     }
 }
 
-/// An object and where it stands.
+/// A JSON object, and its path in the document.
 #[derive(Clone, Copy, Debug)]
 pub struct Fields<'a, 'p> {
     object: &'a Map<String, Value>,
@@ -76,23 +77,23 @@ pub struct Fields<'a, 'p> {
 }
 
 impl<'a, 'p> Fields<'a, 'p> {
-    /// The object at a path; the document itself has an empty one.
+    /// Wraps the object at `path`, which is empty for the whole document.
     pub fn new(object: &'a Map<String, Value>, path: &'p str) -> Fields<'a, 'p> {
         Fields { object, path }
     }
 
-    /// Where a field stands.
+    /// The path of a field.
     pub fn at(&self, name: &str) -> String {
         format!("{}/{name}", self.path)
     }
 
-    /// A value that is there and not null.
+    /// A field that is present and not null.
     pub fn get(&self, name: &str) -> Option<&'a Value> {
         schema::note(self.path, name, "");
         self.object.get(name).filter(|value| !value.is_null())
     }
 
-    /// The same for a key that no file may set, which therefore stays out of the schema.
+    /// Like [`Fields::get`], for a key that no file may set and that the schema therefore omits.
     pub fn internal(&self, name: &str) -> Option<&'a Value> {
         self.object.get(name).filter(|value| !value.is_null())
     }
@@ -113,7 +114,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         found
     }
 
-    /// A text.
+    /// A string.
     pub fn text(&self, name: &str, mistakes: &mut Mistakes) -> Option<&'a str> {
         let text = self.typed(name, "jsstring", mistakes, Value::as_str)?;
         refuse_nul(text, || self.at(name), mistakes);
@@ -125,7 +126,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.typed(name, "jsnumber", mistakes, Value::as_f64)
     }
 
-    /// A number without decimals, in a range.
+    /// An integer from 0 to `most`.
     pub fn whole(&self, name: &str, most: u64, mistakes: &mut Mistakes) -> Option<u64> {
         let whole = |value: &Value| {
             let number = value.as_f64().filter(|number| number.fract() == 0.0)?;
@@ -186,7 +187,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         objects
     }
 
-    /// The texts of a list.
+    /// The strings of a list.
     pub fn texts(&self, name: &str, mistakes: &mut Mistakes) -> Vec<&'a str> {
         schema::note_elements(self.path, name, "jsstring");
         let mut texts = Vec::new();
@@ -203,7 +204,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         texts
     }
 
-    /// The texts of an object, by name.
+    /// The string values of an object, by key.
     pub fn table(&self, name: &str, mistakes: &mut Mistakes) -> Vec<(&'a str, &'a str)> {
         schema::note_elements(self.path, name, "jsstring");
         let mut rows = Vec::new();

@@ -1,4 +1,5 @@
-//! Groups: trees of apps and pods that are written at once. Source: 4; that pods are written with them is ours.
+//! Parses groups: trees of apps and pods that are written together. Source: 4. Pods in a group
+//! update are an extension.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,42 +14,43 @@ use crate::problem::{Detail, Problem};
 /// An app or a pod of a group, as it was sent.
 #[derive(Clone, Debug)]
 pub struct GroupApp<'a> {
-    /// Its whole path.
+    /// Its absolute path.
     pub id: ServiceId,
     /// Its definition.
     pub given: Unparsed<'a>,
-    /// Where it stands in the document.
+    /// Its position in the document.
     pub at: String,
 }
 
-/// What a client wants of a group.
+/// A parsed group update.
 #[derive(Clone, Debug, Default)]
 pub struct GroupUpdate<'a> {
-    /// All apps that it names, however deep.
+    /// All apps in the update, at any depth.
     pub apps: Vec<GroupApp<'a>>,
-    /// The same for pods.
+    /// All pods in the update, at any depth.
     pub pods: Vec<GroupApp<'a>>,
-    /// All groups that it names, itself included, with what they need where that is said. The root is none.
+    /// All groups in the update, including the target but not the root, with their dependencies if
+    /// those are given.
     pub groups: Vec<(ServiceId, Option<Vec<Arc<str>>>)>,
-    /// The ids of both.
+    /// The ids of the apps and the pods.
     named: BTreeSet<ServiceId>,
-    /// Groups that have no other apps of their own than these.
+    /// The groups whose list of apps is complete, so that other apps are removed.
     whole_apps: BTreeSet<String>,
-    /// Groups that have no other pods of their own.
+    /// The groups whose list of pods is complete.
     whole_pods: BTreeSet<String>,
-    /// Groups that have no other groups than these.
+    /// The groups whose list of subgroups is complete, with that list.
     whole_groups: BTreeMap<String, BTreeSet<String>>,
     /// Elements of all lists read so far.
     items: usize,
 }
 
 impl<'a> GroupUpdate<'a> {
-    /// Whether an app that is there is not to be there any more.
+    /// Whether the update removes an existing app.
     pub fn removes(&self, id: &ServiceId) -> bool {
         self.leaves_out(&self.whole_apps, id)
     }
 
-    /// Whether a pod that is there is not to be there any more.
+    /// Whether the update removes an existing pod.
     pub fn removes_pod(&self, id: &ServiceId) -> bool {
         self.leaves_out(&self.whole_pods, id)
     }
@@ -60,7 +62,7 @@ impl<'a> GroupUpdate<'a> {
         is_left_out || (!own.is_empty() && self.removes_group(own))
     }
 
-    /// Whether a group that is there is not to be there any more.
+    /// Whether the update removes an existing group.
     pub fn removes_group(&self, path: &str) -> bool {
         let mut below = path;
         while let Some((group, _)) = below.rsplit_once('/') {
@@ -93,10 +95,10 @@ impl<'a> GroupUpdate<'a> {
     }
 }
 
-/// Reads the update of the group of that path; that of the root is empty or a slash.
+/// Parses the update of the group at `path`, which is empty or `/` for the root.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The update is invalid.
 pub fn read_group<'a>(path: &str, given: &Outline<'a>) -> Result<GroupUpdate<'a>, Problem> {
     let mut update = GroupUpdate::default();
     read(path.trim_end_matches('/'), given, "", &mut update, DEPTH)?;
@@ -123,7 +125,7 @@ fn read<'a>(
             let needs: Option<Vec<_>> = needs.into_iter().map(Unparsed::string).collect();
             let not_strings = || types(&format!("{at}/dependencies"), "error.expected.jsstring");
             let needs = needs.ok_or_else(not_strings)?.into_iter();
-            // Source: Marathon: a sibling is `../sibling`.
+            // As in Marathon, a sibling is `../sibling`.
             let needs = needs.map(|need| needed(path, &need).map(Arc::from));
             let needs: Result<Vec<Arc<str>>, String> = needs.collect();
             Some(needs.map_err(|why| rule(&format!("{at}/dependencies"), why))?)
@@ -169,7 +171,8 @@ fn members<'a>(
     for (number, one) in all.into_iter().enumerate() {
         let at = format!("{at}({number})");
         let outline = object(one, &at)?;
-        // Who sends back what it has read sends what became of each pod, with its definition in there.
+        // A client that writes back a listing sends each pod's status, with the definition under
+        // `spec`.
         let spec = outline.get("spec");
         let spec = spec.and_then(|spec| Some((spec, spec.object()?)));
         let (given, outline) = spec.unwrap_or((one, outline));
@@ -184,7 +187,7 @@ fn members<'a>(
     Ok(members)
 }
 
-/// The path of what stands in a group.
+/// The absolute path of a group's member.
 fn child(group: &str, given: &Outline<'_>, at: &str) -> Result<String, Problem> {
     let id = given.string("id");
     let id = id.ok_or_else(|| types(&format!("{at}/id"), "error.path.missing"))?;

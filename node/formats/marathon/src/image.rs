@@ -1,4 +1,4 @@
-//! The image of an app, and what it runs. Source: 8, and Mesos for how the two come together.
+//! Parses the image and the command of an app. Source: 8, and Mesos for how they combine.
 
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use shoal_api::{Command, Image};
 use crate::app::Reader;
 use crate::fields::{Fields, Mistakes};
 
-/// What of an image cannot be had, and why.
+/// The unsupported image settings, each with its error message.
 const REFUSED: [(&str, &str); 1] = [(
     "credential",
     "is not supported: use pullConfig, or docker_config on the agents",
 )];
 
-/// What a container of type MESOS cannot have, which its agent runs itself.
+/// The settings that need a Docker daemon, and so are invalid for a container of type MESOS.
 const FOR_DAEMONS: [&str; 2] = ["privileged", "parameters"];
 
-/// What only a Docker daemon does. Agents without one refuse it.
+/// Parses the options that need a Docker daemon. Agents without one reject them.
 fn daemon(fields: Fields<'_, '_>, mistakes: &mut Mistakes) -> DaemonOptions {
     let mut parameters = Vec::new();
     for (object, path) in fields.objects("parameters", mistakes) {
@@ -94,7 +94,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Shows these of the container, beside what else is shown of it.
+    /// Adds these fields to the stored `container`.
     pub(crate) fn show_container(&mut self, all: &[(&str, Value)]) {
         let container = self.out.entry("container");
         let container = container.or_insert_with(|| Value::Object(Map::new()));
@@ -103,7 +103,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What it runs: an image has something of its own, which takes arguments.
+    /// Parses the command. Without one, the image's entrypoint gets the arguments.
     pub(crate) fn command(&mut self, image: Option<&Image>) -> Command {
         let cmd = self.fields.text("cmd", self.mistakes);
         let args = self.fields.texts("args", self.mistakes);

@@ -1,9 +1,9 @@
-//! Marathon's JSON, translated here and nowhere else: definitions of apps, pods and groups into services, and services
-//! into what clients of Marathon read.
+//! Translates between Marathon's JSON and Shoal's services: app, pod and group definitions, and the
+//! responses for Marathon clients.
 //!
-//! What deliberately does not live here: routes, who may do what, and what becomes of a service.
+//! Routes, authorization and the scheduling of services are in other crates.
 //!
-//! Source: facts of Marathon; the numbers in this crate are of their sections.
+//! A number after "Source:" is a section of the collected facts about Marathon.
 
 mod app;
 mod auto_rollback;

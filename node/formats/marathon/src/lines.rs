@@ -1,11 +1,11 @@
-//! Where the tasks of an app listen, line by line for scripts: so Marathon answers until 1.9 who accepts plain text only.
-//! Source: 2.
+//! The plain-text list of an app's task addresses, for scripts. Until 1.9, Marathon sends it to
+//! clients that accept only plain text. Source: 2.
 
 use shoal_api::{HostPort, ServiceId, TaskState};
 use shoal_builtin::Services;
 use shoal_builtin::services::{Placed, ServiceRow};
 
-/// A line for each port by which others find an app, with that of each running task.
+/// One line for each service port of an app, with the address of each running task.
 pub fn lines(services: &Services, id: &ServiceId, row: &ServiceRow) -> String {
     let name = id.as_str().trim_start_matches('/').replace('/', "_");
     let instances = services.instances_of(row.number);

@@ -1,4 +1,4 @@
-//! Ports of apps in networks of their own: which of the machine lead where. Source: 8.
+//! Parses the port mappings of apps in container networks. Source: 8.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ fn discovery_ports(address: &Value) -> Option<&Value> {
 type Written = (Map<String, Value>, String);
 
 impl Reader<'_> {
-    /// An app in the network of its machine has ports of that only.
+    /// Rejects port mappings for an app on the host network.
     pub(crate) fn refuse_mappings(&mut self) {
         let container = self.fields.get("container");
         let given = container.and_then(|container| container["portMappings"].as_array());
@@ -154,7 +154,7 @@ impl Reader<'_> {
         let inside = number("containerPort").unwrap_or(0) as u16;
         let service = number("servicePort").unwrap_or(0) as u16;
         let outside = number("hostPort").map(|port| port as u16);
-        // Only its machine knows the way to a bridge.
+        // A bridge is reachable only from its host, so the mapping needs a host port.
         let outside = outside.or(is_bridge.then_some(0));
         let protocol = fields.text("protocol", self.mistakes).unwrap_or("tcp");
         let transports = protocol.split(',').map(Transport::named);
@@ -203,7 +203,7 @@ impl Reader<'_> {
         (port, shown)
     }
 
-    /// The network that a port is of, where that is said; a port of the machine leads to one of them.
+    /// Parses the network of a port, if it names one. A host port maps to exactly one network.
     pub(crate) fn network_of(
         &mut self,
         fields: Fields<'_, '_>,
@@ -259,7 +259,7 @@ impl Reader<'_> {
     }
 }
 
-/// The port of the machine that a `hostPort` asks for.
+/// The host port that a `hostPort` requests.
 pub(crate) fn of_host_port(port: Option<u16>) -> Outside {
     match port {
         None => Outside::Nothing,
@@ -268,7 +268,7 @@ pub(crate) fn of_host_port(port: Option<u16>) -> Outside {
     }
 }
 
-/// Objects with their paths, as one that stands for nothing has to be among them.
+/// Clones objects with their paths, so that the caller can add a synthetic one.
 fn cloned(objects: Vec<(&Map<String, Value>, String)>) -> Vec<Written> {
     let objects = objects.into_iter();
     objects

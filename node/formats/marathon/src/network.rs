@@ -1,4 +1,4 @@
-//! In which network the tasks of an app or a pod are. Source: 5, 8, and Marathon's own texts.
+//! Parses the networks of an app or a pod. Source: 5, 8, and Marathon's error messages.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ fn network(name: Option<&str>, labels: &[(&str, &str)]) -> Network {
     }
 }
 
-/// A network as it is kept, and read again.
+/// The stored form of a network, which the parser reads again.
 fn show(asked: &Asked) -> Value {
     let Some(network) = asked else {
         return json!({ "mode": "host" });
@@ -41,7 +41,7 @@ fn show(asked: &Asked) -> Value {
     shown
 }
 
-/// A network as it was written; that of the machine has no [`Network`].
+/// A requested network. `None` is the host network.
 type Asked = Option<Network>;
 
 /// The supported values of `container.docker.network`.
@@ -53,7 +53,7 @@ enum DockerNetwork {
 }
 
 impl Reader<'_> {
-    /// Those that instances have for themselves; none if that of their machine will do.
+    /// Parses the networks of an app. Empty for the host network.
     pub(crate) fn networks(&mut self) -> Vec<Network> {
         let mut asked = self.asked_networks();
         let docker = self.docker_network();
@@ -68,7 +68,7 @@ impl Reader<'_> {
         own
     }
 
-    /// The same of a pod, whose containers are all in them.
+    /// Parses the networks of a pod, which all its containers join.
     pub(crate) fn pod_networks(&mut self) -> Vec<Network> {
         let asked = self.asked_networks();
         self.joined_networks(asked)
@@ -83,7 +83,7 @@ impl Reader<'_> {
             self.mistakes
                 .of_rule(&at, "Duplicate networks are not allowed");
         }
-        // Neither the machine's nor a bridge has a name.
+        // The host network and the bridge have no name, so each must be the only network.
         if asked.len() > 1 && names.len() < asked.len() {
             let why = "May specify a single host network, single bridge network, or else 1-to-n container networks";
             self.mistakes.of_rule(&at, why);
@@ -222,7 +222,7 @@ impl Reader<'_> {
             };
             let why = match key.as_str() {
                 _ if is_empty => continue,
-                // They have an image, or none, and networks.
+                // Other functions parse these keys.
                 "type" | "docker" | "portMappings" | "volumes" | "linuxInfo" => continue,
                 "appc" => {
                     "appc images are not supported; use a Docker or OCI image in container.docker"
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
     use crate::App;
 
-    /// What is told of an app with this beside its command.
+    /// The errors for an app that has this field and a command.
     fn told(name: &str, value: Value) -> String {
         let app = json!({ "id": "/a", "cmd": "x", name: value });
         match App::read_named(app.as_object().unwrap()) {

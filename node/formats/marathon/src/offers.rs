@@ -1,10 +1,10 @@
-//! What is free on agents, as clients of Marathon read of offers that were not used. Source: 7.
+//! Renders the free resources of agents as Marathon's unused offers. Source: 7.
 
 use serde_json::{Value, json};
 use shoal_api::resource::Value as Quantity;
 use shoal_api::{AgentId, AgentInfo, AttributeValue, Range, Resources, Role, Timestamp};
 
-/// What is free on an agent, and why it does not do for an app.
+/// The free resources of an agent, and the reasons why they do not fit an app.
 pub fn unused(
     agent: AgentId,
     info: &AgentInfo,
@@ -32,7 +32,7 @@ pub fn unused(
     });
     json!({
         "offer": {
-            // Offers to services are answered at once, so that none has an id that anybody could ask for.
+            // Services answer offers immediately, so there is no real offer id to report.
             "id": format!("{agent}-free"),
             "agentId": agent.to_string(),
             "hostname": &*info.http.host,

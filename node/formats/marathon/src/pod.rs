@@ -1,4 +1,5 @@
-//! Definitions of pods: services whose instances are several containers, launched as one on one agent. Source: 5.
+//! Parses pods: services whose instances are several containers that launch together on one agent.
+//! Source: 5.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,16 +25,17 @@ use crate::policy::{into_labels, told};
 use crate::problem::Problem;
 use crate::secrets::Sources;
 
-/// What an executor of Marathon needs. Here an agent does its work, and who writes 0 holds nothing for it.
+/// The resources of Marathon's executor. In Shoal the agent does that work, so a pod may set them
+/// to 0.
 const EXECUTOR: [(&str, f64, f64); 3] =
     [("cpus", 0.1, 0.0), ("mem", 32.0, 0.0), ("disk", 10.0, 0.0)];
-/// What a pod cannot ask for.
+/// The unsupported pod settings, each with its error message.
 const REFUSED: [(&str, &str); 1] = [(
     "legacySharedCgroups",
     "is not supported: each container has its own cgroups",
 )];
 
-/// How the instances of a pod are placed, replaced and kept.
+/// The placement, backoff and upgrade settings of a pod.
 struct Scheduling {
     constraints: Vec<Constraint>,
     accepts: Accepts,
@@ -44,10 +46,10 @@ struct Scheduling {
 }
 
 impl App {
-    /// Reads the definition of a pod; `path` is where it stands in the document.
+    /// Parses a pod definition. `path` is its position in the document.
     ///
     /// # Errors
-    /// Everything that is wrong with it, at once.
+    /// All validation errors together.
     pub fn read_pod(id: ServiceId, given: &Map<String, Value>, path: &str) -> Result<App, Problem> {
         let mut mistakes = Mistakes::default();
         let given = canonical(into_labels(given), OF_PODS);
@@ -62,10 +64,10 @@ impl App {
         Ok(App { id, spec })
     }
 
-    /// Reads a pod with its own id, of a document of its own.
+    /// Parses a document that is one pod, including its id.
     ///
     /// # Errors
-    /// The same, or there is no valid id.
+    /// As for [`read_pod`], or the id is missing or invalid.
     pub fn read_named_pod(given: &Map<String, Value>) -> Result<App, Problem> {
         App::read_pod(own_id(given)?, given, "")
     }
@@ -141,7 +143,8 @@ impl Reader<'_> {
         })
     }
 
-    /// Reads an object by a reader of its own, and writes what that keeps.
+    /// Parses the object `name` with a nested reader, and stores that reader's output under the
+    /// same key.
     pub(crate) fn part<T>(&mut self, name: &str, read: impl FnOnce(&mut Reader<'_>) -> T) -> T {
         let nothing = Map::new();
         let given = self.fields.object(name, self.mistakes);
@@ -158,7 +161,7 @@ impl Reader<'_> {
         part
     }
 
-    /// Refuses each of these that asks for anything: what cannot be given is never dropped.
+    /// Rejects each of these fields if it is set, so that none is silently ignored.
     pub(crate) fn refuse(&mut self, names: &[(&str, &str)]) {
         for (name, why) in names {
             if self
@@ -171,7 +174,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Keeps a field as it was written, if it says anything.
+    /// Stores a field as it was written, unless it is empty.
     pub(crate) fn keep(&mut self, name: &str) {
         let given = self.fields.get(name);
         if let Some(value) = given.filter(|value| !is_nothing(value)) {
@@ -193,7 +196,7 @@ impl Reader<'_> {
         instances.unwrap_or(1)
     }
 
-    /// What containers may have at a path of theirs, and which of it outlives them.
+    /// Parses a pod's volumes. Returns all of them by name, and the persistent ones.
     fn pod_volumes(&mut self, sources: &Sources) -> (BTreeMap<Arc<str>, Volume>, Vec<Persistent>) {
         let (mut volumes, mut kept) = (BTreeMap::new(), Vec::new());
         let containers = self.fields.get("containers").and_then(Value::as_array);
@@ -239,7 +242,7 @@ impl Reader<'_> {
         let (mut all, mut ports, mut shown) = (Vec::new(), Vec::new(), Vec::new());
         let given = self.fields.objects("containers", self.mistakes);
         let mut bytes = 0;
-        // Each has a copy of what its pod says.
+        // Each container copies the pod's variables, so their total size is limited.
         for (object, path) in given.into_iter().take(CONTAINERS + 1) {
             if bytes > VARIABLES_BYTES {
                 break;
@@ -300,13 +303,13 @@ impl Reader<'_> {
         }
     }
 
-    /// Source: 9, where apps have lists in the place of these objects.
+    /// Parses the placement. Its constraints are objects, where an app has lists. Source: 9.
     fn placement(&mut self, role: &Role, kept: &[Persistent]) -> (Vec<Constraint>, Accepts) {
         let mut read = Vec::new();
         for (object, path) in self.fields.objects("constraints", self.mistakes) {
             let word = |name: &str| object.get(name).cloned().unwrap_or_default();
             let value = Some(word("value")).filter(|word| !word.is_null());
-            // Without its field an operator is none.
+            // Convert it to an app's list form. Without a field name, the constraint is invalid.
             let words = [word("fieldName"), word("operator")].into_iter();
             let words: Vec<Value> = words.chain(value).collect();
             match constraint(&Value::from(words)) {
@@ -319,7 +322,7 @@ impl Reader<'_> {
     }
 }
 
-/// Whether a value asks for nothing.
+/// Whether a value is null, false or empty.
 fn is_nothing(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -387,7 +390,7 @@ mod tests {
         let app = read(&pod()).unwrap();
         let spec = &app.spec;
         assert_eq!((app.id.as_str(), spec.instances), ("/shop/web", 2));
-        // With what Marathon gives to an executor.
+        // The total includes Marathon's default resources for the executor.
         let all = "cpus:0.7; disk:15; mem:112";
         assert_eq!(spec.task.resources.to_string(), all);
         assert_eq!(spec.task.constraints.len(), 1);
@@ -478,7 +481,7 @@ mod tests {
         assert_eq!(spec.holding.role.as_str(), "marathon");
         assert_eq!((spec.upgrade.minimum, spec.upgrade.surplus), (500, 0));
         assert_eq!(spec.unreachable, Unreachable::Wait);
-        // Each container finds it where it wants that.
+        // Each container mounts the volume at its own path.
         let places = spec.containers().iter().flat_map(|one| &one.demands);
         let places = places.filter_map(|demand| match demand {
             Demand::Shared(all) => Some((&*all[0].path, &*all[0].at)),
@@ -493,7 +496,7 @@ mod tests {
         assert_eq!(read(&Value::Object(kept)).unwrap(), app);
     }
 
-    /// Each change of a good pod is refused, and told so.
+    /// Asserts that each change to a valid pod is rejected with its message.
     fn are_refused(changes: impl IntoIterator<Item = (&'static str, Value, &'static str)>) {
         for (place, value, told) in changes {
             let mut pod = pod();

@@ -1,8 +1,8 @@
-//! What Shoal knows of services beyond Marathon: how updates are judged, where they stop, services that are on every
-//! agent, those that scale themselves (`scale`), and how they stand among others (`standing`).
+//! Shoal's extensions to Marathon's definitions: canary steps and analysis, system services,
+//! autoscaling (`scale`), and priority and restart policy (`standing`).
 //!
-//! It lives in labels, which every client of Marathon keeps and none ends on. `update`, `scale`, `priority`, `restart`
-//! and `kind` of a definition are the same in other words, and become labels.
+//! They are stored as labels, which every Marathon client preserves and none fails on. The keys
+//! `update`, `scale`, `priority`, `restart` and `kind` are aliases that are converted to labels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::notify;
 use crate::scale::{SCALE, is_of_scaling};
 use crate::standing::{PRIORITY, RESTART, is_of_standing};
 
-/// What all of these labels begin with.
+/// The prefix of these labels.
 const PREFIX: &str = "SHOAL_";
 
 /// The keys of `update`, each with its label.
@@ -30,7 +30,7 @@ const UPDATE: [(&str, &str); 7] = [
     ("stops", "SHOAL_UPDATE_STOPS"),
     ("batch", "SHOAL_UPDATE_BATCH"),
 ];
-/// Objects of a definition, each with its keys.
+/// The alias objects of a definition, each with its keys and their labels.
 pub(crate) const OBJECTS: [(&str, &[(&str, &str)]); 4] = [
     ("update", &UPDATE),
     ("scale", &SCALE),
@@ -39,11 +39,12 @@ pub(crate) const OBJECTS: [(&str, &[(&str, &str)]); 4] = [
 ];
 const KIND: &str = "SHOAL_KIND";
 pub(crate) const WATCH: &str = "SHOAL_UPDATE_WATCH_SECONDS";
-/// How long instances are watched whose failures count. Ours: what fails does so soon, and who has no health check
-/// would have ended all old ones by then.
+/// How long an update watches new instances for failures. Ours: most failures come early, and
+/// without a health check all old instances would otherwise be stopped by then.
 pub const STANDARD_WATCH: Duration = shoal_workload::defaults::UPDATE_WATCH;
 
-/// Whether a label is one of these: instances know nothing of them, and are not replaced for them.
+/// Whether a label is a policy label. Those are not passed to instances, and most changes to them
+/// replace none.
 pub fn is_policy(label: &str) -> bool {
     label.starts_with(PREFIX)
 }
@@ -53,13 +54,13 @@ pub fn replaces_instances(label: &str) -> bool {
     !is_policy(label) || label == crate::standing::OFFLINE
 }
 
-/// The labels that instances are told. The others can be changed without a new one.
+/// The labels that are passed to instances: all but the policy labels.
 pub(crate) fn told(labels: &[(Arc<str>, Arc<str>)]) -> Vec<(Arc<str>, Arc<str>)> {
     let told = labels.iter().filter(|(name, _)| !is_policy(name));
     told.cloned().collect()
 }
 
-/// A definition with all of these as labels.
+/// Converts the alias keys of a definition to labels.
 pub fn into_labels(given: &Map<String, Value>) -> Map<String, Value> {
     let mut given = given.clone();
     let mut found: Vec<(&str, Value)> = Vec::new();
@@ -74,7 +75,7 @@ pub fn into_labels(given: &Map<String, Value>) -> Map<String, Value> {
         let known = object.iter();
         let known = known.filter_map(|(key, value)| Some((label(key)?.1, value.clone())));
         found.extend(known);
-        // What is left is told as a mistake.
+        // An object with an unknown key stays, and is reported as an error.
         if object.keys().all(|key| label(key).is_some()) {
             given.remove(name);
         }
@@ -103,7 +104,7 @@ pub fn into_labels(given: &Map<String, Value>) -> Map<String, Value> {
 }
 
 impl Reader<'_> {
-    /// Reads the labels that say how a service is kept and updated.
+    /// Parses the labels for the kind of a service and its update policy.
     pub(crate) fn policy(&mut self, labels: &[(Arc<str>, Arc<str>)]) -> (ServiceKind, Trial) {
         let (mut kind, mut trial) = (ServiceKind::Counted, Trial::default());
         self.refuse_non_objects();
@@ -211,7 +212,7 @@ pub(crate) fn seconds(text: &str) -> Option<Duration> {
         .then(|| Duration::from_secs_f64(number))
 }
 
-/// Whether a text says where updates stop, such as `1,25%`.
+/// Whether a string is a valid list of canary steps, such as `1,25%`.
 pub fn are_stops(text: &str) -> bool {
     stops(text).is_some()
 }
@@ -222,7 +223,7 @@ fn stops(text: &str) -> Option<Vec<Share>> {
     stops.filter(|stops| stops.len() <= STOPS)
 }
 
-/// So many instances, or so many percent of them; never none.
+/// Parses a positive number or percentage of instances.
 pub(crate) fn share(text: &str) -> Option<Share> {
     match text.strip_suffix('%') {
         Some(percent) => {
@@ -272,7 +273,7 @@ mod tests {
             batch: Some(Share::Count(5)),
         };
         assert_eq!(spec.trial, expected);
-        // No instance is replaced for them, and none knows them.
+        // These labels replace no instance, and are not passed to any.
         let plain = read(json!({ "id": "/a", "cmd": "x" })).unwrap();
         assert_eq!((plain.config, &plain.task), (spec.config, &spec.task));
     }

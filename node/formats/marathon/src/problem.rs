@@ -1,4 +1,4 @@
-//! What is wrong with what a client sent, as Marathon tells it.
+//! Request errors in Marathon's format.
 
 use std::collections::BTreeMap;
 
@@ -6,34 +6,35 @@ use serde_json::{Value, json};
 
 use crate::limits::{DETAILS, ITEMS_PER_REQUEST};
 
-/// One thing that is wrong, and where.
+/// One error, and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Detail {
     /// Such as `/upgradeStrategy/minimumHealthCapacity`; `/` is the whole object.
     pub path: String,
-    /// For people.
+    /// The message.
     pub error: String,
 }
 
 /// Why a document is refused. Source: 1.1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
-    /// It is no JSON.
+    /// The body is not JSON.
     Syntax(String),
-    /// There is nothing, or no object where one is expected.
+    /// The body is empty, or an expected object is missing.
     Shape(String),
     /// A value has the wrong type, or is missing.
     Types(Vec<Detail>),
-    /// A rule is broken.
+    /// A validation rule is violated.
     Rules(Vec<Detail>),
-    /// It makes no sense as a whole.
+    /// The document is invalid as a whole.
     Text(String),
     /// More than [`ITEMS_PER_REQUEST`].
     TooManyItems,
 }
 
 impl Problem {
-    /// This one with another of the same document; what has a wrong type comes first, as nothing else can be said of it.
+    /// Combines two problems of one document. Type errors take precedence, because such values
+    /// cannot be validated.
     #[must_use]
     pub fn and(self, other: Problem) -> Problem {
         let joined = |mut all: Vec<Detail>, more: Vec<Detail>| {
@@ -49,7 +50,7 @@ impl Problem {
         }
     }
 
-    /// The status of the answer.
+    /// The HTTP status of the response.
     pub fn status(&self) -> u16 {
         match self {
             Problem::Syntax(_) | Problem::Shape(_) => 400,
@@ -58,7 +59,7 @@ impl Problem {
         }
     }
 
-    /// The body of the answer.
+    /// The body of the response.
     pub fn to_json(&self) -> Value {
         match self {
             Problem::Syntax(why) => json!({ "message": "Invalid JSON", "details": why }),
@@ -91,10 +92,10 @@ fn by_path(details: &[Detail]) -> Value {
     Value::from_iter(rows.map(|(path, errors)| json!({ "path": path, "errors": errors })))
 }
 
-/// Reads a body.
+/// Parses a request body.
 ///
 /// # Errors
-/// [`Problem::Syntax`], or [`Problem::Shape`] if there is nothing.
+/// [`Problem::Syntax`], or [`Problem::Shape`] if it is empty.
 pub fn parse(body: &[u8]) -> Result<Value, Problem> {
     parse_as(body)
 }

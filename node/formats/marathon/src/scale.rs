@@ -1,4 +1,4 @@
-//! What a definition says of a service that scales itself.
+//! Parses the autoscaling settings of a definition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::app::Reader;
 use crate::limits::{INSTANCES, QUERY_BYTES};
 use crate::single::LABEL;
 
-/// What all of these labels begin with.
+/// The prefix of the autoscaling labels.
 const PREFIX: &str = "SHOAL_SCALE_";
 const MIN: &str = "SHOAL_SCALE_MIN";
 const MAX: &str = "SHOAL_SCALE_MAX";
@@ -34,12 +34,12 @@ pub(crate) const SCALE: [(&str, &str); 9] = [
     ("pacePercent", PACE),
 ];
 
-/// Whether a label says how a service scales itself.
+/// Whether a label is an autoscaling label.
 pub(crate) fn is_of_scaling(label: &str) -> bool {
     label.starts_with(PREFIX)
 }
 
-/// Labels on their way into a rule.
+/// Parses labels into an autoscaling rule.
 struct Labels<'a, 'r, 'f> {
     all: &'a [(Arc<str>, Arc<str>)],
     reader: &'r mut Reader<'f>,
@@ -57,7 +57,7 @@ impl Labels<'_, '_, '_> {
         found.map(|(_, value)| value.trim())
     }
 
-    /// A number in a range, where it is said.
+    /// An optional number from `least` to `most`.
     fn number(&mut self, label: &str, least: f64, most: f64) -> Option<f64> {
         let text = self.text(label)?;
         let read = text.parse().ok();
@@ -68,7 +68,7 @@ impl Labels<'_, '_, '_> {
         read
     }
 
-    /// One without decimals.
+    /// An optional integer.
     fn count(&mut self, label: &str) -> Option<u32> {
         let number = self.number(label, 1.0, INSTANCES as f64)?;
         if number.fract() != 0.0 {
@@ -79,7 +79,7 @@ impl Labels<'_, '_, '_> {
 
     fn measures(&mut self) -> Vec<Measure> {
         let mut measures = Vec::new();
-        // What an instance uses may be more than it asked for.
+        // The target can exceed 100%, because an instance may use more than it requested.
         let percent = |share: f64| (share * 10.0).round() as u32;
         let cpu = self.number(CPU, 1.0, 1000.0);
         measures.extend(cpu.map(|share| Measure::Cpu(percent(share))));
@@ -108,7 +108,7 @@ impl Labels<'_, '_, '_> {
 }
 
 impl Reader<'_> {
-    /// Reads the labels that say how a service scales itself, if it does.
+    /// Parses the autoscaling labels, if there are any.
     pub(crate) fn scaling(&mut self, labels: &[(Arc<str>, Arc<str>)]) -> Option<Scaling> {
         let own = labels.iter().filter(|(label, _)| is_of_scaling(label));
         let own: Vec<Arc<str>> = own.map(|(label, _)| Arc::clone(label)).collect();
@@ -196,7 +196,7 @@ mod tests {
             pace: 500,
         };
         assert_eq!(**spec.kind.scaling().unwrap(), expected);
-        // No instance is replaced for them.
+        // These labels replace no instance.
         assert_eq!(read(json!({})).unwrap().config, spec.config);
     }
 

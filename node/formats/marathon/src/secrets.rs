@@ -10,7 +10,7 @@ use shoal_api::task::Demand;
 use crate::app::Reader;
 use crate::fields::{Fields, refuse_nul};
 
-/// Where the secrets of a definition come from, by the names that the rest of it has for them.
+/// The source of each secret, by its name in the definition.
 pub(crate) type Sources = BTreeMap<Arc<str>, Arc<str>>;
 
 impl Reader<'_> {
@@ -37,7 +37,8 @@ impl Reader<'_> {
         sources
     }
 
-    /// The variables by the object of that name; those that are secrets join the others.
+    /// Parses the variables in the object `name`. Returns the plain ones, and adds the secret ones
+    /// to `secrets`.
     pub(crate) fn environment(
         &mut self,
         name: &str,
@@ -93,7 +94,7 @@ impl Reader<'_> {
         Some(Secret { name, place })
     }
 
-    /// Where a secret comes from that is named at a path.
+    /// The source of the secret that is referenced at the path `at`.
     pub(crate) fn source(
         &mut self,
         name: Option<&Value>,
@@ -110,7 +111,7 @@ impl Reader<'_> {
     }
 }
 
-/// What a task asks of its agent, so that it has these.
+/// The demand that delivers these secrets to a task.
 pub(crate) fn demand(secrets: Vec<Secret>) -> Option<Demand> {
     (!secrets.is_empty()).then(|| Demand::Secrets(secrets))
 }

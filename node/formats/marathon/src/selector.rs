@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-/// What is asked of one label.
+/// The condition on one label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Test {
     Exists,
@@ -10,15 +10,15 @@ enum Test {
     NotAmong(Vec<String>),
 }
 
-/// All that is asked; the label must be there in any case.
+/// Conditions that must all hold. Each also requires its label to exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selector(Vec<(String, Test)>);
 
 impl Selector {
-    /// Reads one.
+    /// Parses a selector.
     ///
     /// # Errors
-    /// Why it makes no sense, in the words of Marathon.
+    /// Marathon's message for an invalid one.
     pub fn parse(text: &str) -> Result<Selector, String> {
         let parts = split(text);
         let tests = parts.iter().map(|part| test(part.trim()));
@@ -29,7 +29,7 @@ impl Selector {
             .ok_or_else(|| format!("Can not parse label selector. '{text}' is invalid"))
     }
 
-    /// Whether labels pass.
+    /// Whether these labels satisfy the selector.
     pub fn matches(&self, labels: Option<&Map<String, Value>>) -> bool {
         self.0.iter().all(|(key, test)| {
             let value = labels.and_then(|labels| labels.get(key)?.as_str());
@@ -42,7 +42,7 @@ impl Selector {
     }
 }
 
-/// At the commas that stand in no brackets.
+/// Splits at the commas outside parentheses.
 fn split(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     let mut depth = 0;
@@ -83,7 +83,7 @@ fn test(part: &str) -> Option<(String, Test)> {
     Some((word(part)?, Test::Exists))
 }
 
-/// A key or a value; a backslash lets any character be of it.
+/// Parses a key or a value. A backslash escapes any character.
 fn word(text: &str) -> Option<String> {
     let mut word = String::new();
     let mut rest = text.trim().chars();

@@ -1,5 +1,5 @@
-//! Services as clients of Marathon read them. No key stands here that marathon-python does not know: it ends on
-//! the first. Source: 0, 2, 3, 4, 6 and 7.
+//! Renders services for Marathon clients. It writes only keys that marathon-python knows, because
+//! that client fails on any other. Source: 0, 2, 3, 4, 6 and 7.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,21 +20,21 @@ use crate::app::stored;
 use crate::defaults::{show_ports, with_defaults};
 use crate::task_stats::{Counts, task_stats};
 
-/// What is shown of an app beside its definition.
+/// The optional parts of an app's response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Embed {
     /// Its tasks.
     pub tasks: bool,
-    /// The last that failed.
+    /// Its last failed task.
     pub failure: bool,
-    /// What its readiness checks found, while it is deployed.
+    /// The results of its readiness checks, during a deployment.
     pub readiness: bool,
     /// Its `taskStats`, with lifetimes up to this time.
     pub stats: Option<Timestamp>,
 }
 
 impl Embed {
-    /// By the names of the query, whatever stands before them.
+    /// Parses the `embed` parameters of a query, ignoring prefixes such as `apps.`.
     pub fn parse<'a>(names: impl IntoIterator<Item = &'a str>, now: Timestamp) -> Embed {
         let mut embed = Embed::default();
         for name in names {
@@ -59,7 +59,7 @@ impl Embed {
     };
 }
 
-/// A definition, with the ports that others find it by.
+/// An app's definition, with its service ports.
 pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map<String, Value> {
     let mut app = stored(spec);
     app.remove(Extension::KEY);
@@ -70,7 +70,7 @@ pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map
     with_defaults(app)
 }
 
-/// A version of an app, without what became of it.
+/// One version of an app, without its status.
 pub fn version(
     id: &ServiceId,
     spec: &ServiceSpec,
@@ -90,12 +90,13 @@ fn version_info(scaled: Timestamp, configured: Timestamp) -> Value {
     })
 }
 
-/// Which deployment is shown of each app: the newest, as each begins after the end of the one before.
+/// The deployment to report for each app. That is the newest, because each starts after its
+/// predecessor has ended.
 #[derive(Clone, Debug)]
 pub struct Deploying<'a>(BTreeMap<&'a ServiceId, DeploymentId>);
 
 impl Deploying<'_> {
-    /// Of all apps.
+    /// Finds the deployments of all apps.
     pub fn of(services: &Services) -> Deploying<'_> {
         let mut newest = BTreeMap::new();
         for (id, row) in services.deployments() {
@@ -107,7 +108,7 @@ impl Deploying<'_> {
     }
 }
 
-/// An app with what became of it.
+/// An app's definition and its status.
 pub fn app(
     services: &Services,
     deploying: &Deploying<'_>,
@@ -177,7 +178,7 @@ fn readiness(services: &Services, id: &ServiceId, row: &ServiceRow) -> Vec<Value
     found.collect()
 }
 
-/// The tasks of an app that are somewhere.
+/// The tasks of an app that are placed on an agent.
 pub fn tasks(services: &Services, id: &ServiceId, row: &ServiceRow) -> Vec<Value> {
     let instances = services.instances_of(row.number);
     let placed = instances.filter_map(|(own, instance)| {
@@ -217,7 +218,7 @@ pub fn task(
         task["startedAt"] = json!(started.to_string());
     }
     if placed.checked {
-        // What is known is known of all of them together.
+        // Only the combined result is known, so each health check reports it.
         let mut result = health(services.instances.health(own));
         result["alive"] = json!(placed.healthy == Some(true));
         result["instanceId"] = json!(own.name(id));
@@ -254,7 +255,7 @@ pub(crate) fn local_volumes(
     all.collect()
 }
 
-/// What health checks found; an agent tells of a success only after failures.
+/// The results of health checks. An agent reports a success only after failures.
 fn health(row: Option<&HealthRow>) -> Value {
     let Some(row) = row else {
         return json!({ "consecutiveFailures": 0 });
@@ -275,7 +276,7 @@ fn health(row: Option<&HealthRow>) -> Value {
     result
 }
 
-/// Source: 3. What a check has not found so far has no value.
+/// The result of a check. A value that is not known yet is omitted. Source: 3.
 fn check_result(found: Found) -> Value {
     match found {
         Found::Command(Some(code)) => json!({ "command": { "exitCode": code } }),
@@ -285,7 +286,7 @@ fn check_result(found: Found) -> Value {
     }
 }
 
-/// The addresses of a task in its networks, or else that of its machine, where that is its name.
+/// The addresses of a task in its networks, or else its host's name if that is an IP address.
 pub fn addresses(host: &str, networks: &[Joined]) -> Value {
     let own = networks.iter().flat_map(|network| &network.addresses);
     let machine = host.parse::<IpAddr>().ok();
@@ -324,7 +325,7 @@ pub fn steps(steps: &[Vec<Action>]) -> Value {
 /// One deployment.
 pub fn deployment(services: &Services, id: DeploymentId, row: &DeploymentRow) -> Value {
     let total = row.steps.len();
-    // Who is done is shown at its last step.
+    // A finished deployment is reported at its last step.
     let current = (row.current as usize + 1).min(total.max(1));
     let under_way = row.steps.get(current - 1).into_iter().flatten();
     let under_way = under_way.map(|action| {

@@ -1,4 +1,5 @@
-//! Pods as clients of Marathon read them: definitions, and how their instances and containers are. Source: 5.
+//! Renders pods for Marathon clients: definitions, and the status of instances and containers.
+//! Source: 5.
 
 use serde_json::{Map, Value, json};
 use shoal_api::extension::Extension;
@@ -15,7 +16,7 @@ use crate::defaults::with_defaults;
 use crate::fields::number;
 use crate::show::local_volumes;
 
-/// A definition, as it was written and with what it did not say.
+/// A pod's definition, with its defaults.
 pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map<String, Value> {
     let mut pod = stored(spec);
     pod.remove(Extension::KEY);
@@ -26,7 +27,7 @@ pub fn definition(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Map
     with_defaults(pod)
 }
 
-/// A pod with its instances that are somewhere.
+/// The status of a pod and of its placed instances.
 pub fn status(services: &Services, (id, row): (&ServiceId, &ServiceRow), now: Timestamp) -> Value {
     let all = services.instances_of(row.number);
     let placed = all.filter_map(|(own, one)| instance(services, (id, row), own, one));
@@ -36,7 +37,7 @@ pub fn status(services: &Services, (id, row): (&ServiceId, &ServiceRow), now: Ti
         true => "STABLE",
         false => "DEGRADED",
     };
-    // Texts of times are in the order of the times.
+    // Timestamps sort chronologically as strings.
     let since = instances
         .iter()
         .filter_map(|one| one["statusSince"].as_str());
@@ -69,7 +70,7 @@ pub fn past_status(id: &ServiceId, spec: &ServiceSpec, version: Timestamp) -> Va
     })
 }
 
-/// The last instance that ended though nobody wanted that.
+/// The last instance that stopped unexpectedly.
 fn termination(id: &ServiceId, failure: &Failure) -> Option<Value> {
     let instance = InstanceId::parse(&failure.task)?;
     Some(json!({
@@ -85,7 +86,7 @@ fn termination(id: &ServiceId, failure: &Failure) -> Option<Value> {
     }))
 }
 
-/// One instance, if it is somewhere.
+/// The status of one instance, if it is placed.
 pub fn instance(
     services: &Services,
     (id, row): (&ServiceId, &ServiceRow),
@@ -130,7 +131,7 @@ pub fn instance(
     Some(shown)
 }
 
-/// By which addresses an instance is found: those of its networks, or of its machine if it has none of its own.
+/// The addresses of an instance: those in its networks, or else its host's.
 fn networks(spec: &ServiceSpec, placed: &Placed) -> Value {
     if spec.networks.is_empty() {
         return json!([{ "addresses": [&*placed.host] }]);
@@ -142,7 +143,7 @@ fn networks(spec: &ServiceSpec, placed: &Placed) -> Value {
     all.collect()
 }
 
-/// How an instance is, and why that is not well. Source: Marathon.
+/// The status of an instance, and the reason if it is degraded. Source: Marathon.
 fn state(placed: &Placed) -> (&'static str, Option<&'static str>) {
     match placed.state {
         TaskState::Unreachable => ("DEGRADED", Some("pod instance has become unreachable")),
@@ -187,7 +188,7 @@ fn container(
     } else if let Some(known) = known {
         shown["resources"] = amounts(&known.task.resources);
     }
-    // Before it runs nothing can be said of its health.
+    // A container has no health before it has started.
     let health = row.health.as_ref().filter(|_| row.started.is_some());
     shown["conditions"] = Value::from_iter(health.map(|health| condition(row, health)));
     shown
@@ -212,7 +213,8 @@ fn condition(row: &ContainerRow, health: &HealthRow) -> Value {
     })
 }
 
-/// One of the ports of an instance, by its place; whether its container is healthy stands where the health check looks.
+/// The endpoint at index `at` of an instance. It has the container's health if the health check
+/// uses this port.
 fn endpoint(
     (spec, placed): (&ServiceSpec, &Placed),
     (known, row): (Option<&Container>, &ContainerRow),
@@ -237,7 +239,7 @@ fn endpoint(
     Some(shown)
 }
 
-/// Source: 5: all four of them.
+/// All four resources, including those that are 0. Source: 5.
 fn amounts(resources: &Resources) -> Value {
     let amounts = TASK.iter().map(|(name, _, _)| {
         let amount = resources.scalar(name).as_f64();
@@ -270,7 +272,7 @@ mod tests {
         ]})
     }
 
-    /// How a pod of one instance is, once that runs in these networks.
+    /// The status of a pod whose one instance runs in these networks.
     fn running(pod: &Value, networks: &[Joined]) -> Value {
         let app = App::read_named_pod(pod.as_object().unwrap()).unwrap();
         let (id, mut services, mut out) = (app.id.clone(), Services::default(), Vec::new());

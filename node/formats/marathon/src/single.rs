@@ -1,4 +1,5 @@
-//! Apps of which there is never a second instance: those with the label `MARATHON_SINGLE_INSTANCE_APP`. Source: 8.
+//! Apps that never have a second instance: those with the label `MARATHON_SINGLE_INSTANCE_APP`.
+//! Source: 8.
 
 use std::sync::Arc;
 
@@ -12,10 +13,10 @@ use crate::problem::{Detail, Problem};
 pub(crate) const LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 const ONE: &str = "Single instance app may only have one instance";
 
-/// Whether a service has no more instances than its label allows.
+/// Checks that a service has no more instances than its label allows.
 ///
 /// # Errors
-/// [`Problem`] if it has.
+/// It has more.
 pub fn check_single(spec: &ServiceSpec) -> Result<(), Problem> {
     let kept = stored(spec);
     let label = kept.get("labels").and_then(|labels| labels.get(LABEL));
@@ -29,7 +30,8 @@ pub fn check_single(spec: &ServiceSpec) -> Result<(), Problem> {
 }
 
 impl Reader<'_> {
-    /// How instances are replaced: of an app with that label the old one ends before the new one begins.
+    /// Adjusts the upgrade strategy: with that label, the old instance stops before the new one
+    /// starts.
     pub(crate) fn single(
         &mut self,
         labels: &[(Arc<str>, Arc<str>)],

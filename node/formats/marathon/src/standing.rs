@@ -1,4 +1,4 @@
-//! What a definition says of a service among others: its priority, and when what has ended is not started again.
+//! Parses the priority and the restart policy of a service.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,22 +14,22 @@ const KEEP: &str = "SHOAL_PRIORITY_KEEP";
 const FINISHED: &str = "SHOAL_RESTART_FINISHED";
 const FAILURES: &str = "SHOAL_RESTART_FAILURES";
 const WITHIN: &str = "SHOAL_RESTART_WITHIN_SECONDS";
-/// Agents hear of it with the launch of an instance, so that instances are replaced for it.
+/// Agents receive this setting with the launch, so a change replaces the instances.
 pub(crate) const OFFLINE: &str = "SHOAL_RESTART_OFFLINE";
 
 /// The keys of `priority`, each with its label.
 pub(crate) const PRIORITY: [(&str, &str); 2] = [("level", LEVEL), ("keep", KEEP)];
-/// The same of `restart`.
+/// The keys of `restart`, each with its label.
 pub(crate) const RESTART: [(&str, &str); 4] = [
     ("finished", FINISHED),
     ("failures", FAILURES),
     ("withinSeconds", WITHIN),
     ("offline", OFFLINE),
 ];
-/// Within which failures count, where that is not said. Ours.
+/// The default window in which failures are counted. Ours.
 const STANDARD_WITHIN: Duration = Duration::from_secs(3_600);
 
-/// Whether a label is one of these.
+/// Whether a label is a priority or restart label.
 pub(crate) fn is_of_standing(label: &str) -> bool {
     let mut all = PRIORITY.iter().chain(&RESTART);
     all.any(|(_, known)| *known == label)
@@ -41,7 +41,7 @@ impl Reader<'_> {
         self.mistakes.of_rule(&at, why);
     }
 
-    /// What a label says; nothing where it is absent, or makes no sense, which is told.
+    /// Parses one label. `None` if it is absent or invalid; an invalid one is recorded as an error.
     fn label<T>(
         &mut self,
         labels: &[(Arc<str>, Arc<str>)],
@@ -57,7 +57,7 @@ impl Reader<'_> {
         read
     }
 
-    /// Reads the labels that say who makes room for whom.
+    /// Parses the labels for priority and preemption.
     pub(crate) fn priority(&mut self, labels: &[(Arc<str>, Arc<str>)]) -> Option<Priority> {
         let is_level = |level: &i16| (-Priority::MOST..=Priority::MOST).contains(level);
         let why = "must be a whole number from -1000 to 1000";
@@ -79,7 +79,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Reads the labels that say when what has ended is not started again.
+    /// Parses the labels for the restart policy.
     pub(crate) fn restarts(
         &mut self,
         labels: &[(Arc<str>, Arc<str>)],

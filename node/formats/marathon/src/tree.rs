@@ -1,4 +1,4 @@
-//! Groups as clients of Marathon read them: trees of apps and pods. Source: 0 and 4.
+//! Renders groups for Marathon clients: trees of apps and pods. Source: 0 and 4.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use shoal_api::{ServiceId, Timestamp};
 
-/// A group that is shown.
+/// The content of one group.
 #[derive(Clone, Debug)]
 struct Group {
     id: ServiceId,
@@ -14,7 +14,7 @@ struct Group {
     version: Timestamp,
 }
 
-/// Apps, pods and groups on their way into one document, by the group that each is in; the root's path is empty.
+/// Collects apps, pods and groups by their parent group. The root's path is empty.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
     apps: BTreeMap<String, Vec<Value>>,
@@ -28,17 +28,17 @@ fn parent(id: &ServiceId) -> String {
 }
 
 impl Tree {
-    /// An app, as it is shown.
+    /// Adds a rendered app.
     pub fn add_app(&mut self, id: &ServiceId, shown: Value) {
         self.apps.entry(parent(id)).or_default().push(shown);
     }
 
-    /// A pod, as it is shown.
+    /// Adds a rendered pod.
     pub fn add_pod(&mut self, id: &ServiceId, shown: Value) {
         self.pods.entry(parent(id)).or_default().push(shown);
     }
 
-    /// A group, which is changed at `version` last.
+    /// Adds a group that was last changed at `version`.
     pub fn add_group(&mut self, id: &ServiceId, dependencies: &[Arc<str>], version: Timestamp) {
         let group = Group {
             id: id.clone(),
@@ -48,7 +48,7 @@ impl Tree {
         self.groups.entry(parent(id)).or_default().push(group);
     }
 
-    /// The group of that path, with everything below it.
+    /// Renders the group at `path`, with everything below it.
     pub fn show(mut self, path: &str, dependencies: &[Arc<str>], version: Timestamp) -> Value {
         self.take(path.trim_end_matches('/'), dependencies, version)
     }

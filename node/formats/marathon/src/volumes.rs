@@ -1,5 +1,4 @@
-//! What an app or a pod has beside its sandboxes and its resources: folders of its machine, volumes that outlive its
-//! tasks, and a role. Source: 8.
+//! Parses the host volumes, the persistent volumes and the role of an app or a pod. Source: 8.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +18,12 @@ use crate::limits::VOLUMES;
 use crate::persistent::Persistent;
 use crate::secrets::Sources;
 
-/// The role of those with persistent volumes that name none: nothing can be reserved for everybody. Ours.
+/// The default role of a service with persistent volumes, because resources cannot be reserved for
+/// `*`. Ours.
 const ROLE: &str = shoal_workload::defaults::VOLUME_ROLE;
 
 impl Reader<'_> {
-    /// The volumes of its container: those that are kept, what of its machine it sees, and secrets.
+    /// Parses `container.volumes` into persistent volumes, host mounts and secrets.
     pub(crate) fn volumes(
         &mut self,
         sources: &Sources,
@@ -137,7 +137,7 @@ impl Reader<'_> {
         self.persistent(outer, at)
     }
 
-    /// On what terms its instances have what they use.
+    /// Parses the role of the instances and the resources that they accept.
     pub(crate) fn holding(&mut self, volumes: Vec<Persistent>, kind: &ServiceKind) -> Holding {
         self.residency(!volumes.is_empty());
         let role = self.role(&volumes, kind, self.fields.get("acceptedResourceRoles"));
@@ -184,7 +184,7 @@ impl Reader<'_> {
         role
     }
 
-    /// Which resources it takes.
+    /// Parses which reservations and disks the service accepts.
     pub(crate) fn accepts(&mut self, role: &Role, volumes: &[Persistent]) -> Accepts {
         let accepts = self.accepted_roles(role, volumes);
         match volumes.iter().any(|one| one.disk.is_some()) {
@@ -221,7 +221,7 @@ impl Reader<'_> {
         accepts
     }
 
-    /// Checks what is said of apps with persistent volumes.
+    /// Validates `residency`, the setting for apps with persistent volumes.
     fn residency(&mut self, has_volumes: bool) {
         let given = self.fields.object("residency", self.mistakes);
         let path = self.fields.at("residency");
@@ -244,15 +244,15 @@ impl Reader<'_> {
         );
     }
 
-    /// How instances with persistent volumes are updated, by the object of that name, and what becomes of those that
-    /// cannot be reached.
+    /// Applies the defaults and the limits for persistent volumes to the upgrade strategy in the
+    /// object `name`, and to the unreachable strategy.
     pub(crate) fn of_residents(
         &mut self,
         name: &str,
         mut upgrade: Upgrade,
         mut unreachable: Unreachable,
     ) -> (Upgrade, Unreachable) {
-        // Of what is never there twice nothing is left to say.
+        // A strategy without surge, such as that of a single-instance app, needs no change.
         if self.fields.get(name).is_none() && upgrade.surplus != 0 {
             upgrade = Upgrade {
                 minimum: 500,
@@ -279,7 +279,7 @@ impl Reader<'_> {
     }
 }
 
-/// What an app asks of its agent, so that it finds these.
+/// The demand for these mounts.
 pub(crate) fn mounts(mounted: Vec<Mounted>) -> Option<Demand> {
     (!mounted.is_empty()).then(|| Demand::Mounts(mounted))
 }
@@ -320,7 +320,7 @@ mod tests {
         let shown = stored(&spec);
         assert_eq!(shown["residency"]["taskLostBehavior"], "WAIT_FOREVER");
         assert_eq!(shown["container"]["volumes"][0]["containerPath"], "data");
-        // What is kept reads as the same.
+        // The stored form parses to the same spec.
         let again = merge(&spec, json!({ "instances": 3 }).as_object().unwrap());
         let again = App::read(shoal_api::ServiceId::new("/db").unwrap(), &again, "").unwrap();
         assert_eq!(again.spec.config, spec.config);
