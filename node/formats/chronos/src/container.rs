@@ -15,7 +15,7 @@ use crate::secret::is_secret;
 
 type Object = Map<String, Value>;
 
-/// What the job's container asks of its agent, apart from its image and its secrets.
+/// The demands of a job's container, except its image and its secrets.
 ///
 /// # Errors
 /// The first key that is invalid or not supported.

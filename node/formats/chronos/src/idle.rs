@@ -1,4 +1,5 @@
-//! What a definition says that does nothing. Chronos drops it without a word; whoever takes jobs over is told.
+//! Finds the keys of a job definition that have no effect. Chronos drops them silently; an import
+//! reports them.
 
 use serde_json::{Map, Value};
 use shoal_builtin::jobs::calendar;
@@ -8,7 +9,7 @@ use crate::job::{flag, list, text};
 use crate::schema::schema;
 use crate::secret;
 
-/// What of a definition does nothing, in words, each with why.
+/// One warning for each part of a definition that has no effect, with the reason.
 pub fn idle(given: &Map<String, Value>) -> Vec<String> {
     let is_said = |key: &str| !text(given, key).is_empty();
     let has_parents = !list(given, "parents").is_empty();

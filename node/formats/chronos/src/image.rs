@@ -8,10 +8,10 @@ use shoal_api::{Command, Image};
 
 use crate::job::{flag, list, text};
 
-/// The image that a job names; without one a container says nothing.
+/// The image of a job. A container without an image has no effect.
 ///
 /// # Errors
-/// For people: what of it cannot be had.
+/// The container has an invalid or unsupported setting.
 pub fn image(given: &Map<String, Value>) -> Result<Option<Image>, String> {
     let container = given.get("container").and_then(Value::as_object);
     let Some(container) = container.filter(|container| !text(container, "image").is_empty()) else {
@@ -38,7 +38,7 @@ pub fn image(given: &Map<String, Value>) -> Result<Option<Image>, String> {
     }))
 }
 
-/// What its agent's Docker daemon is told, if there is one.
+/// The parameters for the agent's Docker daemon, if it has one.
 fn parameters(container: &Map<String, Value>) -> Vec<(Arc<str>, Arc<str>)> {
     let all = list(container, "parameters").iter();
     let all = all.filter_map(Value::as_object);
@@ -46,7 +46,7 @@ fn parameters(container: &Map<String, Value>) -> Vec<(Arc<str>, Arc<str>)> {
         .collect()
 }
 
-/// What runs with an image, or without one. A job that says nothing runs what its image does.
+/// Combines a job's command with its image. A job without a command runs the image's own.
 pub fn command(own: Command, image: Option<&Image>) -> Command {
     let Some(image) = image else {
         return own;
@@ -55,7 +55,7 @@ pub fn command(own: Command, image: Option<&Image>) -> Command {
         Command::Shell(line) if line.trim().is_empty() => Command::Image {
             arguments: Vec::new(),
         },
-        // There the command is the first argument of the image's own.
+        // Under Docker, the command is the first argument of the image's entrypoint.
         Command::Exec { program, arguments }
             if image.rules == Rules::Docker || program.is_empty() =>
         {

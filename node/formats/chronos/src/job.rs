@@ -1,4 +1,4 @@
-//! Definitions of jobs. Scalars of a wrong type are read as Jackson reads them. Source: 1 and 3.
+//! Parses job definitions. Scalars of a wrong type are coerced as Jackson does. Source: 1 and 3.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -21,25 +21,25 @@ use shoal_workload::compile::{CompiledJob, context};
 use crate::limits::{ARGUMENT_BYTES, URIS};
 use crate::{container, extension, image, interval, secret};
 
-/// Which Chronos a client expects, by the path that it calls.
+/// The Chronos version that a client expects, which follows from the request path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// Version 2, below `/scheduler`: a run that cannot begin within a minute is left out.
+    /// Version 2, below `/scheduler`: a run that cannot start within a minute is skipped.
     Two,
-    /// Version 3, below `/v1/scheduler`: what was missed is made up for once.
+    /// Version 3, below `/v1/scheduler`: missed runs are caught up with one run.
     Three,
 }
 
-/// A definition that makes sense.
+/// A validated job definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
     /// Its name.
     pub name: JobName,
-    /// All of it.
+    /// The parsed definition.
     pub spec: JobSpec,
-    /// When it is due first.
+    /// Its first scheduled time.
     pub next: Option<Timestamp>,
-    /// What it did before, if whoever writes it knows.
+    /// Its run counters and last results, if the client sent them.
     pub past: Past,
     /// The networks and mounts of its container.
     pub demands: Vec<Demand>,
@@ -116,7 +116,7 @@ fn number(given: &Map<String, Value>, key: &str, default: f64) -> f64 {
         Some(Value::String(text)) => text.parse().ok(),
         Some(Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_)) | None => None,
     };
-    // Source: nothing, and 0, are the default.
+    // As in Chronos, a missing value and 0 both mean the default.
     read.filter(|number| number.is_finite() && *number > 0.0)
         .unwrap_or(default)
 }
@@ -130,10 +130,10 @@ fn object(value: &Value) -> Map<String, Value> {
     value.as_object().cloned().unwrap_or_default()
 }
 
-/// Reads a definition.
+/// Parses and validates a job definition.
 ///
 /// # Errors
-/// The first thing that is wrong with it, for people.
+/// The first validation error.
 pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Result<Job, String> {
     let name = name(given, dialect)?;
     refuse_unsupported(given)?;
@@ -214,7 +214,7 @@ fn lateness(given: &Map<String, Value>, dialect: Dialect) -> Result<Option<Durat
     })
 }
 
-/// Version 3 takes no spaces, no `#` and no letters but those of ASCII. Source: 1.13.
+/// Version 3 rejects spaces, `#` and non-ASCII letters. Source: 1.13.
 fn name(given: &Map<String, Value>, dialect: Dialect) -> Result<JobName, String> {
     let name = JobName::new(&text(given, "name"));
     if dialect == Dialect::Two {
@@ -228,7 +228,7 @@ fn name(given: &Map<String, Value>, dialect: Dialect) -> Result<JobName, String>
     })
 }
 
-/// Texts that are kept only where they were said.
+/// The string fields that are stored only if the client sent them.
 pub(crate) const AS_WRITTEN: [&str; 10] = [
     "epsilon",
     "catchUp",
@@ -242,7 +242,7 @@ pub(crate) const AS_WRITTEN: [&str; 10] = [
     "untrustedClock",
 ];
 
-/// What a job may say beyond what Chronos knows, in words.
+/// The values of the settings that Shoal adds to Chronos' format.
 const CATCH_UPS: [(&str, CatchUp); 3] = [
     ("none", CatchUp::None),
     ("last", CatchUp::Last),
@@ -267,7 +267,7 @@ const SKIPPED_HOURS: [(&str, SkippedHour); 2] =
 const REPEATED_HOURS: [(&str, RepeatedHour); 2] =
     [("once", RepeatedHour::Once), ("twice", RepeatedHour::Twice)];
 
-/// A word that stands for something, if there is one.
+/// Parses an optional enumeration, in any letter case.
 fn one_of<T: Copy>(
     given: &Map<String, Value>,
     key: &str,
@@ -290,7 +290,7 @@ fn one_of<T: Copy>(
     }
 }
 
-/// What somebody is to be told of.
+/// The events that cause a notification.
 fn news(given: &Map<String, Value>) -> Result<Vec<News>, String> {
     let words: Vec<&str> = match given.get("notify") {
         None | Some(Value::Null) => return Ok(News::USUAL.to_vec()),
@@ -313,7 +313,7 @@ fn news(given: &Map<String, Value>) -> Result<Vec<News>, String> {
     read.collect()
 }
 
-/// A time that is as long wherever and whenever it passes.
+/// Parses an ISO 8601 period of fixed length: months are rejected, and a day has 24 hours.
 fn duration(given: &Map<String, Value>, key: &str) -> Result<Option<Duration>, String> {
     let text = text(given, key);
     match (text.as_str(), interval::period(&text)) {
@@ -333,7 +333,7 @@ fn duration(given: &Map<String, Value>, key: &str) -> Result<Option<Duration>, S
     }
 }
 
-/// Source: 5, `failure_retry`; Chronos always waits as long.
+/// The backoff between retries. Chronos has a constant delay. Source: 5, `failure_retry`.
 fn retry_wait(given: &Map<String, Value>) -> Result<Backoff, String> {
     let first = duration(given, "retryWait")?.unwrap_or(Duration::from_secs(60));
     let factor = number(given, "retryFactor", 1.0).clamp(1.0, 100.0);
@@ -345,7 +345,7 @@ fn retry_wait(given: &Map<String, Value>) -> Result<Backoff, String> {
     })
 }
 
-/// Counts that are sent back, as who restores what was listed does. Source: 1.5.
+/// The counters that a client sends back, for example to restore a listed job. Source: 1.5.
 fn past(given: &Map<String, Value>) -> Past {
     let count = |key| number(given, key, 0.0) as u32;
     let time = |key| text(given, key).parse().ok();
@@ -365,7 +365,7 @@ fn refuse_unsupported(given: &Map<String, Value>) -> Result<(), String> {
     Ok(())
 }
 
-/// The shape decides, whatever the path says. Source: 1.6.
+/// The fields decide whether a job is scheduled or dependent, regardless of the route. Source: 1.6.
 fn trigger(given: &Map<String, Value>, now: Timestamp) -> Result<Trigger, String> {
     let parents = list(given, "parents").iter().map(as_text);
     let parents = parents.map(|parent| JobName::new(&parent));
@@ -385,7 +385,8 @@ fn trigger(given: &Map<String, Value>, now: Timestamp) -> Result<Trigger, String
     schedule.map(Trigger::Schedule)
 }
 
-/// Looks whether a program can be given these, which would show only once the job runs.
+/// Checks that the command and the variables can be passed to `exec`, which would otherwise fail
+/// only at run time.
 fn check_texts(command: &Command, variables: &[(Arc<str>, Arc<str>)]) -> Result<(), String> {
     let texts: Vec<&Arc<str>> = match command {
         Command::Shell(line) => vec![line],
@@ -440,7 +441,7 @@ fn task(
         let amount = Amount::from_f64(number(given, key, default));
         let amount = amount.filter(|amount| amount.0 > 0);
         let amount = amount.ok_or_else(|| format!("{key} is out of range"))?;
-        // Names differ, so that nothing can clash.
+        // The names are distinct, so this cannot fail.
         let _ = resources.add(&Resources::scalar_of(key, amount));
     }
     let variables = list(given, "environmentVariables").iter();
@@ -467,8 +468,8 @@ fn task(
     })
 }
 
-/// Chronos lists what it fetches by both keys, and takes one of them only. Source: 2. Both are taken here if they say
-/// the same, so that what was listed can be written back.
+/// Chronos lists downloads under both `uris` and `fetch`, but accepts only one of them. Source: 2.
+/// Shoal accepts both if they agree, so that a listed job can be written back.
 fn uris(given: &Map<String, Value>, name: &JobName, dialect: Dialect) -> Result<Vec<Uri>, String> {
     let (old, new) = (list(given, "uris"), list(given, "fetch"));
     if old.len() > URIS {
@@ -506,13 +507,13 @@ fn kept_uris(given: &Map<String, Value>) -> Vec<Arc<str>> {
     let kept = all.filter(|one| flag(one, "cache", false));
     kept.map(|one| {
         let uri = text(&one, "uri");
-        // Agents know them without their digests.
+        // Agents identify cached URIs without their digests.
         Arc::from(uri.split("#sha256=").next().unwrap_or_default())
     })
     .collect()
 }
 
-/// Source: 3; other operators are dropped there, and refused here.
+/// Source: 3. Chronos drops unknown operators; Shoal rejects them.
 fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
     let list = list(given, "constraints").iter();
     let read = list.map(|value| {
@@ -540,7 +541,7 @@ fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
     read.collect()
 }
 
-/// The fields that are always written, as they were sent or by their defaults. Source: 3.
+/// The stored fields, with the client's values or their defaults. Source: 3.
 pub(crate) fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
     let mut kept = Map::new();
     for key in [
@@ -586,7 +587,7 @@ pub(crate) fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
         kept.insert("secrets".to_owned(), secrets);
     }
     if dialect == Dialect::Two {
-        // Who writes what was read by version 3 must say so, too.
+        // Store this default, so that it survives a read and a write through version 3.
         kept.insert("epsilon".to_owned(), json!("PT60S"));
     }
     if dialect == Dialect::Two || given.contains_key("async") {

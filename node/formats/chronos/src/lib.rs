@@ -1,9 +1,8 @@
-//! Chronos' JSON, translated here and nowhere else: definitions of jobs, their schedules, and what clients of Chronos
-//! read.
+//! Translates between Chronos' JSON and Shoal's types: job definitions, schedules and listings.
 //!
-//! What deliberately does not live here: routes, who may do what, and what becomes of a job.
+//! Routes, authorization and the scheduling of jobs are in other crates.
 //!
-//! Source: facts of Chronos; the numbers in this crate are of their sections.
+//! A number after "Source:" is a section of the collected facts about Chronos.
 
 mod container;
 mod extension;

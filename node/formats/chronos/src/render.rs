@@ -66,7 +66,8 @@ pub fn render(name: &str, job: &Job) -> Map<String, Value> {
 
 fn task(job: &Job) -> Value {
     let own = job.container();
-    // Chronos takes the program apart from its arguments. Without one, the image's entrypoint gets them all.
+    // Chronos has separate fields for the program and its arguments. Without a program, the image's
+    // entrypoint gets them all.
     let command = match own.command_line() {
         Command::Shell(line) => json!({ "command": line }),
         Command::Exec(words)

@@ -9,22 +9,22 @@ use shoal_api::secret::{Secret, SecretPlace};
 use crate::job::{list, text};
 use crate::limits::FILES;
 
-/// Whether a variable or a volume is one.
+/// Whether a variable or a volume refers to a secret.
 pub fn is_secret(one: &Value) -> bool {
     one.get("secret").is_some_and(|name| !name.is_null())
 }
 
-/// What a job wants to find at paths of its own.
+/// The entries of `container.volumes`.
 pub fn volumes(given: &Map<String, Value>) -> &[Value] {
     let container = given.get("container").and_then(Value::as_object);
     let volumes = container.map(|container| list(container, "volumes"));
     volumes.unwrap_or_default()
 }
 
-/// The secrets that a job asks for, as variables and as files.
+/// The secrets that a job requests, as variables and as files.
 ///
 /// # Errors
-/// For people: what of it cannot be had.
+/// A secret's source, variable or path is invalid.
 pub fn secrets(given: &Map<String, Value>) -> Result<Vec<Secret>, String> {
     let sources = sources(given)?;
     let source = |one: &Value| {
@@ -58,7 +58,7 @@ pub fn secrets(given: &Map<String, Value>) -> Result<Vec<Secret>, String> {
     Ok(secrets)
 }
 
-/// Where secrets come from, by the names that the rest of the definition has for them.
+/// The source of each secret, by its name in the definition.
 fn sources(given: &Map<String, Value>) -> Result<BTreeMap<&str, Arc<str>>, String> {
     let mut sources = BTreeMap::new();
     let given = given.get("secrets").and_then(Value::as_object);
@@ -76,7 +76,7 @@ fn sources(given: &Map<String, Value>) -> Result<BTreeMap<&str, Arc<str>>, Strin
     Ok(sources)
 }
 
-/// The name of a variable that is a secret.
+/// The name of a variable that holds a secret.
 fn variable(one: &Value) -> Result<Arc<str>, String> {
     let name = one["name"].as_str().unwrap_or_default();
     if name.is_empty() || name.contains(['=', '\0']) {
@@ -93,7 +93,7 @@ fn variable(one: &Value) -> Result<Arc<str>, String> {
     Ok(Arc::from(name))
 }
 
-/// Where a job finds a secret as a file.
+/// The path at which a secret is mounted.
 fn path(one: &Value) -> Result<Arc<str>, String> {
     let at = one["containerPath"].as_str().unwrap_or_default();
     let at = at.strip_suffix('/').unwrap_or(at);
@@ -107,7 +107,7 @@ fn path(one: &Value) -> Result<Arc<str>, String> {
     }
 }
 
-/// The sources as they are shown, and nothing that stands beside them.
+/// The `secrets` object for storage: only the `source` of each entry.
 pub fn kept(given: &Map<String, Value>) -> Option<Value> {
     let secrets = given.get("secrets").and_then(Value::as_object)?;
     let shown = secrets.iter().map(|(name, secret)| {

@@ -1,4 +1,4 @@
-//! Jobs as clients of Chronos read them. Source: 2 and 3.
+//! Renders jobs for Chronos clients. Source: 2 and 3.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use shoal_builtin::jobs::{EndedRow, Fate, JobRow, Stage, calendar};
 
 use crate::interval;
 
-/// A job with what became of it.
+/// A job's definition and its status.
 pub fn job(name: &JobName, row: &JobRow) -> Value {
     let kept = crate::stored(&row.spec);
     let kept_zone = kept.get("scheduleTimeZone").cloned().unwrap_or_default();
@@ -33,7 +33,7 @@ pub fn job(name: &JobName, row: &JobRow) -> Value {
     match &row.spec.trigger {
         Trigger::Schedule(schedule) => {
             if !schedule.zone.is_empty() && text(&kept_zone).is_empty() {
-                // That of a parent that is gone.
+                // The zone of a schedule that was inherited from a deleted parent.
                 put("scheduleTimeZone", json!(&*schedule.zone));
             }
             if schedule.clocks.skipped == SkippedHour::Skip {
@@ -65,7 +65,7 @@ pub fn stored_schedule(schedule: &Schedule) -> Value {
     })
 }
 
-/// A job in a list of all jobs, which says what is fetched by both of Chronos' keys. Source: 2.
+/// A job in the list of all jobs, which has its downloads under both `uris` and `fetch`. Source: 2.
 pub fn listed(name: &JobName, row: &JobRow) -> Value {
     let mut job = job(name, row);
     let all = |key: &str| job[key].as_array().cloned().unwrap_or_default();
@@ -87,7 +87,7 @@ pub fn listed(name: &JobName, row: &JobRow) -> Value {
     job
 }
 
-/// Whether the last run that counted succeeded.
+/// The result of the last counted run: `success`, `failure`, or `fresh` if there is none.
 pub fn status(row: &JobRow) -> &'static str {
     match (row.last_success, row.last_error) {
         (None, None) => "fresh",
@@ -96,7 +96,7 @@ pub fn status(row: &JobRow) -> &'static str {
     }
 }
 
-/// Whether it runs.
+/// The current activity: `idle`, `queued` or `N running`.
 pub fn state(jobs: &Jobs, row: &JobRow) -> String {
     let runs = jobs.runs_of(row.number);
     let (mut running, mut queued) = (0, 0);
@@ -127,7 +127,7 @@ pub fn summary(jobs: &Jobs, name: &JobName, row: &JobRow) -> Value {
     })
 }
 
-/// The percentiles that Chronos knows.
+/// The percentiles that Chronos reports.
 pub const PERCENTILES: [(&str, f64); 5] = [
     ("median", 0.5),
     ("75thPercentile", 0.75),
@@ -140,13 +140,13 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// What became of the last runs of a job since it was written. Source: 1.5.
+/// The recorded runs that ended after the job's definition was last written. Source: 1.5.
 fn ended<'a>(jobs: &'a Jobs, row: &'a JobRow) -> impl Iterator<Item = (JobRunId, &'a EndedRow)> {
     let all = jobs.ended_of(row.number);
     all.filter(|(_, run)| run.ended >= row.written)
 }
 
-/// How long the last runs that succeeded took, from when they were due; in seconds, sorted.
+/// The durations of the recent successful runs, from their scheduled time, in seconds and sorted.
 fn times(jobs: &Jobs, row: &JobRow) -> Vec<f64> {
     let millis = jobs.took(row.number).map(|took| &took.millis[..]);
     let millis = millis.unwrap_or_default().iter();
@@ -155,12 +155,12 @@ fn times(jobs: &Jobs, row: &JobRow) -> Vec<f64> {
     times
 }
 
-/// One figure of a job's runs; `None` is a name that stands for none.
+/// The mean or a percentile of a job's run durations. `None` for an unknown name.
 pub fn figure(jobs: &Jobs, row: &JobRow, name: &str) -> Option<f64> {
     let times = times(jobs, row);
     if name == "mean" {
         let count = times.len().max(1) as f64;
-        // The sum of nothing is a zero with a minus.
+        // An empty sum is -0.0, and adding 0.0 removes the sign.
         return Some((times.iter().sum::<f64>() + 0.0) / count);
     }
     let (_, part) = PERCENTILES.iter().find(|(own, _)| *own == name)?;
@@ -168,7 +168,7 @@ pub fn figure(jobs: &Jobs, row: &JobRow, name: &str) -> Option<f64> {
     Some(times.get(at.saturating_sub(1)).copied().unwrap_or(0.0))
 }
 
-/// How long runs of a job take, by all the names that Chronos has for it.
+/// The statistics of a job's run durations, under all of Chronos' names.
 pub fn histogram(jobs: &Jobs, row: &JobRow) -> Value {
     let mut histogram = Map::new();
     for (key, _) in PERCENTILES {
@@ -180,13 +180,13 @@ pub fn histogram(jobs: &Jobs, row: &JobRow) -> Value {
     Value::Object(histogram)
 }
 
-/// Whether runs of a job tell what they have worked off.
+/// Whether a job's runs report how many elements they have processed.
 pub fn counts_elements(row: &JobRow) -> bool {
     let kept = crate::stored(&row.spec);
     kept.get("dataProcessingJobType") == Some(&json!(true))
 }
 
-/// What became of the last runs of a job.
+/// The history and the statistics of a job's recent runs.
 pub fn statistics(jobs: &Jobs, name: &JobName, row: &JobRow) -> Value {
     let counts = counts_elements(row);
     let mut history: Vec<Value> = ended(jobs, row)
@@ -256,7 +256,7 @@ fn entry(name: &JobName, task: &str, run: &EndedRow) -> Value {
     entry
 }
 
-/// As `1d2h3m4s`.
+/// Formats a duration as `1d2h3m4s`.
 fn duration(seconds: u64) -> String {
     let parts = [
         (seconds / 86_400, "d"),
@@ -272,11 +272,11 @@ fn duration(seconds: u64) -> String {
         .collect()
 }
 
-/// The graph as lines: a node each, then who waits for whom.
+/// The dependency graph as CSV: one line per job, and then one per dependency.
 pub fn csv(jobs: &Jobs) -> String {
     let (mut nodes, mut links) = (String::new(), String::new());
     for (name, row) in jobs.jobs() {
-        // Writing to a text cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(nodes, "node,{name},{},{}", status(row), state(jobs, row));
         for parent in row.parents() {
             let _ = writeln!(links, "link,{parent},{name}");
@@ -285,7 +285,7 @@ pub fn csv(jobs: &Jobs) -> String {
     nodes + &links
 }
 
-/// The same for Graphviz.
+/// The dependency graph in Graphviz format.
 pub fn dot(jobs: &Jobs) -> String {
     let mut text = "digraph G {\n".to_owned();
     for (name, row) in jobs.jobs() {
