@@ -1,8 +1,8 @@
-//! Who may do what: the access control lists that Mesos takes by `--acls`, read and asked.
+//! Parses and evaluates access control lists (ACLs) in the format of Mesos' `--acls`.
 //!
-//! Each list rules one kind of deed. Its rules are looked at in order, and the first that is about the
-//! caller and the object decides; where none is, `permissive` does. What deliberately does not live here:
-//! which request needs which deed.
+//! Each list governs one action. Its rules are evaluated in order, and the first that matches the
+//! caller and the object decides. If none matches, `permissive` decides. This module does not map
+//! requests to actions.
 //!
 //! Source: Mesos, authorization; facts 17.4 to 17.6.
 
@@ -15,24 +15,24 @@ use shoal_api::Principal;
 
 use crate::limits::{ACL_RULES, ACLS_BYTES};
 
-/// What the objects of a list are.
+/// The kind of objects that a list governs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// Any names.
     Names,
     /// Roles; `PARENT/%` is all roles below a parent.
     Roles,
-    /// One thing that has no name: all of it or nothing.
+    /// One unnamed object: a rule allows all or nothing.
     Whole,
     /// Some of these names.
     Among(&'static [&'static str]),
 }
 
-/// A list as it is written.
+/// The schema of one list.
 #[derive(Clone, Copy, Debug)]
 struct Form {
     name: &'static str,
-    /// What stands beside `principals` in its rules.
+    /// The key for the objects in its rules, next to `principals`.
     objects: &'static str,
     kind: Kind,
 }
@@ -48,19 +48,19 @@ const PATHS: &[&str] = &[
     "/monitor/statistics.json",
 ];
 
-/// What of a cluster only operators touch, and no list of Mesos names.
+/// The operator-only parts of a cluster, for which Mesos has no list.
 const PARTS: &[&str] = &["quorum", "keyring", "members", "events", "backup"];
 
 macro_rules! lists {
     ($($list:ident: $name:literal, $objects:literal, $kind:expr, $deed:literal;)*) => {
-        /// A list that rules something here.
+        /// An ACL that Shoal enforces.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum List {
             $(#[doc = concat!("Who may ", $deed, ".")] $list,)*
         }
 
         impl List {
-            /// All of them.
+            /// All lists.
             pub const ALL: &'static [List] = &[$(List::$list),*];
 
             fn form(self) -> Form {
@@ -69,7 +69,7 @@ macro_rules! lists {
                 }
             }
 
-            /// What it lets principals do, for people.
+            /// The action that it governs, for messages.
             fn deed(self) -> &'static str {
                 match self {
                     $(List::$list => $deed,)*
@@ -124,7 +124,7 @@ lists! {
     AdministerCluster: "administer_cluster", "parts", Kind::Among(PARTS), "administer the cluster";
 }
 
-/// Lists of Mesos that rule nothing here: what they are about does not exist.
+/// Mesos' lists that have no effect, because Shoal lacks their features.
 const IDLE: &[(&str, &str, Kind)] = &[
     ("create_block_disks", "roles", Kind::Roles),
     ("destroy_block_disks", "roles", Kind::Roles),
@@ -155,12 +155,12 @@ impl List {
         self.form().name
     }
 
-    /// What stands beside `principals` in its rules.
+    /// The key for the objects in its rules, next to `principals`.
     pub fn objects(self) -> &'static str {
         self.form().objects
     }
 
-    /// What somebody wanted to do, for people.
+    /// Describes the action on `object`, for messages.
     pub fn describe(self, object: Object<'_>) -> String {
         match object {
             Object::Named(name) => format!("{} ({}: '{name}')", self.deed(), self.form().objects),
@@ -169,31 +169,31 @@ impl List {
     }
 }
 
-/// What something is done to.
+/// The object of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Object<'a> {
-    /// Something that was not looked at so far: whoever may do this to anything passes, and is asked about
-    /// again once it is known.
+    /// An object that is not known yet. A caller passes if it may act on any object, and is checked
+    /// again once the object is known.
     Something,
-    /// All there is, or what has no name.
+    /// All objects, or an object without a name.
     Everything,
-    /// What has this name.
+    /// The object with this name.
     Named(&'a str),
 }
 
-/// One side of a rule.
+/// The principals or the objects of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entity {
-    /// Whoever or whatever there is.
+    /// Matches everything.
     Any,
-    /// The same, and the rule refuses it.
+    /// Matches everything, and denies it.
     None,
-    /// These names, and all that begin with one of these.
+    /// Matches these names, and all names with one of these prefixes.
     Some(BTreeSet<String>, Vec<String>),
 }
 
 impl Entity {
-    /// Whether the rule is about this name, or about what has none.
+    /// Whether it matches a name. `None` is an anonymous caller or an unnamed object.
     fn is_about(&self, name: Option<&str>) -> bool {
         match (self, name) {
             (Entity::Any | Entity::None, _) => true,
@@ -219,10 +219,11 @@ pub struct Acls {
 }
 
 impl Acls {
-    /// Reads a document. One that rules nothing is refused: it would let everybody do everything.
+    /// Parses an ACL document. One without effective rules is rejected, because it would allow
+    /// everything.
     ///
     /// # Errors
-    /// What is wrong with it and where, for people.
+    /// The message names the problem and its location.
     pub fn parse(text: &str) -> Result<Acls, String> {
         if text.len() > ACLS_BYTES {
             return Err(format!("the ACLs exceed {ACLS_BYTES} bytes"));
@@ -242,7 +243,8 @@ impl Acls {
         Ok(document.acls)
     }
 
-    /// Whether somebody may do this; who has no principal is nobody that a rule can name.
+    /// Whether a caller may act on `object`. A caller without a principal matches no rule that
+    /// lists names.
     pub fn allow(&self, list: List, principal: Option<&Principal>, object: Object<'_>) -> bool {
         // Only an agent knows which user a uid stands for, so `0` must not get past a rule that refuses `root`.
         if let Object::Named(user) = object
@@ -263,7 +265,7 @@ impl Acls {
             let decides = match object {
                 Object::Named(name) => rule.objects.is_about(Some(name)),
                 Object::Everything => rule.objects.is_about(None),
-                // What is refused for some names may be allowed for others.
+                // A rule that denies some names may leave others allowed.
                 Object::Something => !is_refused || rule.objects.is_about(None),
             };
             if decides {
@@ -296,7 +298,8 @@ impl<'de> Deserialize<'de> for Document {
     }
 }
 
-/// Reads the lists, none twice: of two with one name only one would hold.
+/// Deserializes the lists. It rejects a duplicate name, because only one of the two lists would
+/// apply.
 struct Lists;
 
 impl<'de> Visitor<'de> for Lists {
@@ -350,7 +353,7 @@ impl<'de> Visitor<'de> for Lists {
     }
 }
 
-/// A rule as it is written: entities by what they are.
+/// A rule as it is written: its entities by key.
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct Sides(#[serde(deserialize_with = "once")] BTreeMap<String, Written>);
@@ -374,7 +377,7 @@ enum WrittenKind {
     None,
 }
 
-/// Reads an object that has no key twice.
+/// Deserializes an object, and rejects duplicate keys.
 fn once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, Written>, D::Error> {
     struct Once;
 
@@ -403,7 +406,7 @@ fn once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, W
 }
 
 impl Sides {
-    /// The rule of a list of that form.
+    /// Converts it to a rule of a list with this schema.
     fn rule(mut self, form: Form) -> Result<Rule, String> {
         let mut side = |name: &str, kind| {
             let written = self.0.remove(name);
@@ -561,7 +564,7 @@ mod tests {
             ("web", Something, true),
             ("db", Named("nobody"), true),
             ("db", Named("root"), false),
-            // No rule is about these.
+            // No rule matches these.
             ("db", Named("postgres"), true),
             ("db", Everything, true),
             ("ops", Named("root"), true),
@@ -639,7 +642,7 @@ mod tests {
         }
     }
 
-    /// Whoever may do something to anything passes where the object is not known so far.
+    /// While the object is unknown, a caller passes if it may act on any object.
     #[test]
     fn a_door_refuses_nobody_who_is_allowed_later() {
         const SIDES: [&str; 5] = [

@@ -1,10 +1,10 @@
-//! The one place that says who may do what. Every dialect and the peer port ask here.
+//! The authorization checks for all API dialects and the peer port.
 //!
-//! A request to the API is asked about twice: at the door, with what its path alone says, about
-//! [`Object::Something`]; and by its handler about what it names, as soon as that is known. What a caller
-//! may not see is no refusal: a [`Sight`] leaves it out of what is shown.
+//! An API request is checked twice. The listener checks its path with [`Object::Something`], and
+//! the handler checks the object as soon as that is known. An object that a caller may not see
+//! causes no error: the visibility filter, [`Sight`], omits it from the response.
 //!
-//! Two things must allow it: where the caller is, and the grant of its token or else the access control lists.
+//! Two checks must pass: the caller's address, and the grant of its token or else the ACLs.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -22,33 +22,33 @@ use crate::purpose::Purpose;
 pub use crate::acls::{List, Object};
 pub use crate::denied::Denied;
 
-/// Who asks.
+/// The sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// Who it proved to be; nobody where nothing had to be proven.
+    /// The authenticated principal. `None` if no authentication was required.
     pub principal: Option<Principal>,
-    /// Where it called from.
+    /// Its source address.
     pub from: SocketAddr,
     /// What its API token permits, if it has one.
     pub grant: Option<Arc<Grant>>,
 }
 
-/// What it wants to do.
+/// The action that a caller requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// See members, health, who leads.
+    /// Read the members, the health and the leader.
     Observe,
-    /// See agents, frameworks and tasks, as far as its sight goes.
+    /// Read agents, frameworks and tasks, subject to the visibility filter.
     Read,
-    /// Speak for a framework.
+    /// Make a call as a framework.
     Call,
     /// Open a connection between nodes.
     Connect(Purpose),
-    /// Something that a list rules.
+    /// An action that an ACL governs.
     Ruled(List),
 }
 
-/// From where callers are let in.
+/// The source addresses that a node accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// From this machine.
@@ -69,9 +69,9 @@ impl fmt::Display for Reach {
 /// The policy of this node.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// From where callers are let in.
+    /// The accepted source addresses.
     pub reach: Reach,
-    /// What they may do then; everything without it.
+    /// The ACLs. Without them, everything is allowed.
     pub acls: Option<Arc<Acls>>,
 }
 
@@ -82,10 +82,10 @@ impl From<Reach> for Policy {
 }
 
 impl Policy {
-    /// Says whether the caller may.
+    /// Checks that the caller may perform an action.
     ///
     /// # Errors
-    /// [`Denied`], for the caller to be told.
+    /// [`Denied`], with a message for the caller.
     pub fn authorize(
         &self,
         caller: &Caller,
@@ -133,10 +133,10 @@ impl Policy {
         caller.is_confined() || self.for_caller(caller).acls.is_some()
     }
 
-    /// Says whether somebody may do what a list rules, wherever it is.
+    /// Checks one ACL for a principal, regardless of its address.
     ///
     /// # Errors
-    /// [`Denied`], for whoever wanted it to be told.
+    /// [`Denied`], with a message for the caller.
     pub fn ask(
         &self,
         list: List,
@@ -162,7 +162,7 @@ impl Policy {
         })
     }
 
-    /// What the caller may see.
+    /// The visibility filter for a caller.
     pub fn sight(&self, caller: &Caller) -> Sight {
         let acls = self.for_caller(caller).acls;
         Sight {
@@ -172,7 +172,7 @@ impl Policy {
     }
 }
 
-/// What one caller may see; the rest is left out of what it is shown. The default sees everything.
+/// A visibility filter: responses omit what its caller may not see. The default shows everything.
 #[derive(Clone, Debug, Default)]
 pub struct Sight {
     acls: Option<(Arc<Acls>, Option<Principal>)>,
@@ -190,7 +190,7 @@ impl From<Prefix> for Sight {
 }
 
 impl Sight {
-    /// Whether something may be hidden from it.
+    /// Whether it can hide anything.
     pub fn is_limited(&self) -> bool {
         self.acls.is_some() || self.prefix.is_some()
     }
@@ -210,12 +210,12 @@ impl Sight {
         self.prefix().is_none_or(|prefix| prefix.covers_name(name))
     }
 
-    /// Whether a list shows it what has that name.
+    /// Whether `list` lets the caller see the object with this name.
     pub fn sees(&self, list: List, name: &str) -> bool {
         self.asks(list, Object::Named(name))
     }
 
-    /// Whether a list shows it what has no name.
+    /// Whether `list` lets the caller see an unnamed object.
     pub fn sees_all(&self, list: List) -> bool {
         self.asks(list, Object::Everything)
     }
@@ -227,21 +227,21 @@ impl Sight {
         acls.allow(list, principal.as_ref(), object)
     }
 
-    /// Whether it sees a framework, which is known by its user.
+    /// Whether the caller sees a framework. ACLs identify a framework by its user.
     pub fn framework(&self, info: &FrameworkInfo) -> bool {
         let is_built_in = || info.id.iter().any(|id| Prefix::applies_to(id.as_str()));
         self.sees(List::ViewFrameworks, &info.user) && (self.prefix.is_none() || is_built_in())
     }
 
-    /// Whether it sees a task, of a framework that it sees.
+    /// Whether the caller sees a task, given that it sees its framework.
     pub fn task(&self, task: &Assignment) -> bool {
         let (framework, id) = (task.key.framework.as_str(), task.key.task.as_str());
         let is_covered = |prefix: &Prefix| prefix.covers_task(framework, id);
         self.sees(List::ViewTasks, user_of(task)) && self.prefix().is_none_or(is_covered)
     }
 
-    /// Whether it sees a service, a job or a run: their frameworks have no user, so that they are known by whom their
-    /// tasks run as, which is nobody where they do not say.
+    /// Whether the caller sees a service, a job or a run. The built-in frameworks have no user, so
+    /// ACLs match the user of the tasks, which is empty if it is not set.
     pub fn built_in(&self, user: Option<&str>) -> bool {
         self.sees(List::ViewFrameworks, "") && self.sees(List::ViewTasks, user.unwrap_or_default())
     }
@@ -269,7 +269,7 @@ impl Sight {
     }
 }
 
-/// As whom a task runs, as far as that was said.
+/// The user of a task, or else that of its framework.
 pub fn user_of(task: &Assignment) -> &str {
     task.spec.user.as_deref().unwrap_or(&task.framework_user)
 }

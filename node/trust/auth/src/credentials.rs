@@ -1,6 +1,6 @@
-//! Who calls the API: HTTP Basic, against Mesos' file of credentials.
+//! HTTP Basic authentication against a credentials file in Mesos' format.
 //!
-//! What a caller may do is decided in `authorize`, whoever it is.
+//! Authorization is in `authorize`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,31 +20,31 @@ use tokio::time::Instant;
 
 use crate::limits::{CREDENTIALS, CREDENTIALS_BYTES, GUESSERS, GUESSES, SECRET_BYTES};
 
-/// What callers must prove who they are for, as in Mesos.
+/// A group of endpoints that can require authentication, as in Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Realm {
     /// The calls of frameworks.
     Frameworks,
-    /// Looking.
+    /// Read-only requests.
     ReadOnly,
-    /// Changing something, and everything of Mesos' operator API.
+    /// Changes, and all of Mesos' operator API.
     ReadWrite,
-    /// The calls of executors, which have no principal: a token says which they are.
+    /// The calls of executors, which authenticate with a token and have no principal.
     Executors,
 }
 
 impl Realm {
-    /// All of them.
+    /// All realms.
     pub const ALL: [Realm; 4] = [
         Realm::Frameworks,
         Realm::ReadOnly,
         Realm::ReadWrite,
         Realm::Executors,
     ];
-    /// Those of who has a principal.
+    /// The realms whose callers have a principal.
     pub const OF_PRINCIPALS: [Realm; 3] = [Realm::Frameworks, Realm::ReadOnly, Realm::ReadWrite];
 
-    /// Its word in the configuration.
+    /// Its name in the configuration.
     pub fn as_str(self) -> &'static str {
         match self {
             Realm::Frameworks => "frameworks",
@@ -70,10 +70,10 @@ impl fmt::Debug for Credential {
 }
 
 impl Credential {
-    /// Reads a file with one, as Mesos' `--credential` has it.
+    /// Reads a file with one credential, in the format of Mesos' `--credential`.
     ///
     /// # Errors
-    /// What is wrong with it, for people; never its secret.
+    /// The file is unreadable or invalid. The message never contains the secret.
     pub fn read(file: &Path) -> Result<Credential, String> {
         let text = read(file)?;
         let credential: Credential = serde_json::from_str(&text).map_err(|error| {
@@ -84,12 +84,12 @@ impl Credential {
         Ok(credential)
     }
 
-    /// Who it is of.
+    /// Its principal.
     pub fn principal(&self) -> &str {
         &self.principal
     }
 
-    /// The value of the header that tells it.
+    /// The value of the `Authorization` header.
     pub fn header(&self) -> String {
         let both = format!("{}:{}", self.principal, self.secret);
         format!("Basic {}", STANDARD.encode(both))
@@ -110,12 +110,12 @@ impl Credential {
     }
 }
 
-/// A secret in the form in which all take equally long to compare: its length, and room for the longest.
+/// A secret padded for constant-time comparison: a length byte, and room for the longest secret.
 #[derive(Clone)]
 struct Secret([u8; SECRET_BYTES + 1]);
 
 impl Secret {
-    /// None if it is too long to be anybody's.
+    /// `None` if it exceeds the length limit.
     fn of(text: &str) -> Option<Secret> {
         let mut room = [0; SECRET_BYTES + 1];
         room[0] = u8::try_from(text.len()).ok()?;
@@ -125,7 +125,7 @@ impl Secret {
     }
 }
 
-/// Everybody whom a node knows, and what they must prove it for.
+/// A node's known principals, and the realms that require authentication.
 pub struct Credentials {
     known: BTreeMap<Principal, Secret>,
     realms: Vec<Realm>,
@@ -139,16 +139,17 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Why a caller is not let in. Nothing changed.
+/// Why authentication failed. Nothing changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unproven {
-    /// It did not say who it is, or not in this form.
+    /// The request has no Basic credentials.
     #[error("this request needs a principal and its secret")]
     Nobody,
-    /// Principal and secret do not belong together.
+    /// The principal is unknown, or the secret is wrong.
     #[error("the principal or its secret is wrong")]
     Wrong,
-    /// Too many wrong ones came for it from its address: none is looked at for a moment.
+    /// There were too many failures for this principal from this address. Attempts are rejected
+    /// briefly.
     #[error(
         "too many failed authentications for this principal from this address; try again in a \
          moment"
@@ -163,10 +164,11 @@ struct Document {
 }
 
 impl Credentials {
-    /// Reads Mesos' file of credentials. One without any is refused: it would keep everybody out.
+    /// Reads a credentials file in Mesos' format. An empty one is rejected, because it would lock
+    /// out all callers.
     ///
     /// # Errors
-    /// What is wrong with it, for people; never a secret.
+    /// The file is unreadable or invalid. The message never contains a secret.
     pub fn read(file: &Path, realms: &[Realm]) -> Result<Credentials, String> {
         let text = read(file)?;
         let document: Document = serde_json::from_str(&text).map_err(|error| {
@@ -198,12 +200,13 @@ impl Credentials {
         })
     }
 
-    /// Whether something must be proven for this.
+    /// Whether a realm requires authentication.
     pub fn asks_for(&self, realm: Realm) -> bool {
         self.realms.contains(&realm)
     }
 
-    /// Who calls, by the value of its header `Authorization`; nobody where nothing has to be proven.
+    /// Authenticates a caller by its `Authorization` header. `None` if no authentication is
+    /// required.
     ///
     /// # Errors
     /// [`Unproven`].
@@ -280,7 +283,7 @@ impl Credentials {
     }
 }
 
-/// Reads a text of bounded length that belongs to its owner.
+/// Reads a secrets file of bounded length, and warns if other users can read it.
 pub fn read(file: &Path) -> Result<String, String> {
     let name = file.display();
     let found = std::fs::metadata(file);
@@ -292,12 +295,12 @@ pub fn read(file: &Path) -> Result<String, String> {
     text.map_err(|error| format!("cannot read {name}: {error}"))
 }
 
-/// Where a document is wrong: the library's own words may hold a secret.
+/// The position of a parse error. The parser's own message may contain a secret.
 pub fn place(error: &serde_json::Error) -> String {
     format!("line {}, column {}", error.line(), error.column())
 }
 
-/// Principal and secret out of `Basic BASE64`.
+/// Decodes the principal and the secret from `Basic BASE64`.
 fn basic(header: &str) -> Option<(String, String)> {
     let (scheme, encoded) = header.trim().split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
@@ -308,16 +311,16 @@ fn basic(header: &str) -> Option<(String, String)> {
     Some((principal.to_owned(), secret.to_owned()))
 }
 
-/// Who guesses whose secret: principals fall into 256 groups, known or not, so that nobody who guesses keeps
-/// out all others that call from there.
+/// The key for counting failures: an address, and one of 256 hash buckets of principals, known or
+/// not. An attacker then does not lock out all other callers at its address.
 type Whose = (IpAddr, u8);
 
-/// Wrong secrets: so many at once, then one a second. Who is right is not counted.
+/// Rate-limits failed authentications: a burst, and then one per second. Successes are not counted.
 #[derive(Debug, Default)]
 pub(crate) struct Guesses(BTreeMap<Whose, (u32, Instant)>);
 
 impl Guesses {
-    /// Whoever has one address of the sixth version has 2^64.
+    /// IPv6 addresses count by their /64, because one host can use all of it.
     pub(crate) fn whose(from: IpAddr, principal: &str) -> Whose {
         let from = match from.to_canonical() {
             IpAddr::V4(four) => IpAddr::V4(four),
@@ -328,7 +331,7 @@ impl Guesses {
         (from, hasher.finish() as u8)
     }
 
-    /// How many wrong ones count, a second having taken one off.
+    /// The current number of failures. It decreases by one per second.
     fn count(&self, whose: Whose, now: Instant) -> u32 {
         let Some((count, since)) = self.0.get(&whose) else {
             return 0;

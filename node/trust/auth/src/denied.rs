@@ -5,17 +5,17 @@ use std::net::IpAddr;
 /// A refusal. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// It is too far away.
+    /// The caller's address is remote, and the node accepts only loopback.
     #[error("requests from {0} are denied: this node accepts only local clients")]
     Stranger(IpAddr),
-    /// A list refuses it.
+    /// An ACL denies it.
     #[error("{who} may not {deed}")]
     Ruled {
-        /// Who asked, for people.
+        /// The caller, for the message.
         who: String,
-        /// What for.
+        /// The denied action.
         deed: String,
-        /// By which list.
+        /// The name of the ACL.
         list: &'static str,
     },
     /// The caller's token does not permit it.
@@ -23,13 +23,13 @@ pub enum Denied {
     Token {
         /// What was refused.
         error: String,
-        /// What to do about it.
+        /// The remedy.
         hint: String,
     },
 }
 
 impl Denied {
-    /// What to do about it.
+    /// The remedy.
     pub fn hint(&self) -> String {
         match self {
             Denied::Stranger(_) => {

@@ -1,9 +1,9 @@
-//! Values that are a document of JSON, or the name of a file that has it, as Mesos takes them.
+//! Settings that are either inline JSON or the path of a JSON file, as in Mesos.
 
 use std::borrow::Cow;
 use std::path::Path;
 
-/// The document that a value means.
+/// The JSON document of a setting.
 ///
 /// # Errors
 /// The file cannot be read, or has more bytes than `most`.

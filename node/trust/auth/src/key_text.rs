@@ -1,14 +1,14 @@
-//! Keys and policies as people write them.
+//! The text forms of gossip keys and policies.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use shoal_host::entropy;
 use shoal_membership::{KEY_BYTES, Key, KeyId, Policy};
 
-/// A key from its text; the text never shows up in the error.
+/// Parses a key.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The text is not a key. The message never quotes it.
 pub fn parse(text: &str) -> Result<Key, String> {
     let bytes = STANDARD.decode(text.trim()).map_err(|_| {
         format!(
@@ -28,12 +28,12 @@ pub fn parse(text: &str) -> Result<Key, String> {
     Ok(Key::new(bytes))
 }
 
-/// A key's text: whoever sees it can join.
+/// The text of a key. It is secret, because it allows joining the cluster.
 pub fn secret(key: &Key) -> String {
     STANDARD.encode(key.bytes())
 }
 
-/// A fresh key.
+/// Generates a random key.
 pub fn generate() -> Key {
     let mut bytes = [0; KEY_BYTES];
     bytes[..16].copy_from_slice(&entropy::bits().to_be_bytes());
@@ -41,10 +41,10 @@ pub fn generate() -> Key {
     Key::new(bytes)
 }
 
-/// A key's id from its text: eight hexadecimal digits.
+/// Parses a key id: eight hexadecimal digits.
 ///
 /// # Errors
-/// It is none.
+/// The text is not a key id.
 pub fn parse_id(text: &str) -> Result<KeyId, String> {
     let digits = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     match u32::from_str_radix(text, 16) {
@@ -55,7 +55,7 @@ pub fn parse_id(text: &str) -> Result<KeyId, String> {
     }
 }
 
-/// All policies, each with its word.
+/// All policies, each with its name.
 const POLICIES: [(Policy, &str); 4] = [
     (Policy::Required, "required"),
     (Policy::Outgoing, "outgoing"),
@@ -63,16 +63,16 @@ const POLICIES: [(Policy, &str); 4] = [
     (Policy::Off, "off"),
 ];
 
-/// The word for a policy.
+/// The name of a policy.
 pub fn policy(policy: Policy) -> &'static str {
     let found = POLICIES.iter().find(|(known, _)| *known == policy);
     found.expect("all policies are listed").1
 }
 
-/// A policy from its word.
+/// Parses the name of a policy.
 ///
 /// # Errors
-/// It is none.
+/// The name is unknown.
 pub fn parse_policy(text: &str) -> Result<Policy, String> {
     let found = POLICIES.iter().find(|(_, word)| *word == text);
     let found = found.map(|(policy, _)| *policy);

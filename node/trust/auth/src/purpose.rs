@@ -7,13 +7,13 @@ use std::fmt;
 pub enum Purpose {
     /// Raft between masters.
     Raft,
-    /// What masters forward to and ask of each other.
+    /// Requests that masters forward or send to each other.
     Forward,
     /// An agent's session with a master.
     Session,
-    /// The founding of a quorum.
+    /// The bootstrap of a quorum.
     Bootstrap,
-    /// What a master asks an agent, which opened it for that.
+    /// A master's requests to an agent, over a connection that the agent has opened.
     Tunnel,
     /// A machine with a join token requests its first certificate.
     Enroll,
@@ -34,7 +34,7 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// All of them.
+    /// All purposes.
     pub const ALL: [Purpose; 13] = [
         Purpose::Raft,
         Purpose::Forward,
@@ -89,7 +89,7 @@ impl Purpose {
         }
     }
 
-    /// From the number; `None` for one of a newer version.
+    /// The purpose with this number. `None` for one of a newer version.
     pub fn from_number(number: u32) -> Option<Purpose> {
         Purpose::ALL
             .into_iter()

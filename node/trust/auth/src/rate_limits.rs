@@ -1,9 +1,10 @@
-//! How many calls frameworks may make: Mesos' `--rate-limits`, by principal.
+//! Rate limits for the calls of frameworks, by principal, in the format of Mesos' `--rate-limits`.
 //!
-//! A call beyond the rate waits for its turn; one that finds too many waiting is refused, and its
-//! framework is told by an ERROR. Each master counts for itself what comes in by it.
+//! A call above the rate is queued. If the queue is full, the call is rejected and its framework
+//! gets an ERROR event. Each master counts only the calls that it receives.
 //!
-//! Source: Mesos, framework rate limiting; there it is for drivers only, here for every framework.
+//! Source: Mesos, framework rate limiting. Mesos applies it only to drivers, and Shoal to every
+//! framework.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::document;
 use crate::limits::{RATE_LIMITED_PRINCIPALS, RATE_LIMITS_BYTES};
 
-/// What an operator wrote, and what it means.
+/// A parsed rate limits document.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RateLimits {
     text: String,
@@ -26,7 +27,7 @@ pub struct RateLimits {
     others: Option<Rate>,
 }
 
-/// A rate, and how many may wait for their turn.
+/// A rate, and the capacity of its queue.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Rate {
     between: Duration,
@@ -50,10 +51,10 @@ struct Limit {
 }
 
 impl RateLimits {
-    /// Reads Mesos' JSON, or the file that has it.
+    /// Parses Mesos' JSON, inline or from a file.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// The document is unreadable or invalid.
     pub fn parse(text: &str) -> Result<RateLimits, String> {
         let json = &*document::read(text, RATE_LIMITS_BYTES)?;
         if json.len() > RATE_LIMITS_BYTES {
@@ -108,38 +109,38 @@ impl Rate {
     }
 }
 
-/// Too many calls wait already.
+/// The queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Message mesos.scheduler.Call dropped: capacity({capacity}) exceeded")]
 pub struct Exceeded {
     capacity: u64,
 }
 
-/// Holds calls to their rates.
+/// Enforces the rate limits.
 #[derive(Debug, Default)]
 pub struct Limiter {
     by_principal: BTreeMap<String, Option<Queue>>,
     others: Option<Queue>,
 }
 
-/// Calls that wait for their turn.
+/// The calls that wait under one rate.
 #[derive(Debug)]
 struct Queue {
     rate: Rate,
-    /// When the next one may pass. Held by the first of those that wait, and handed on in their order: who
-    /// gives up leaves no gap.
+    /// When the next call may pass. The first waiter holds this lock, and it passes on in FIFO
+    /// order, so a cancelled call leaves no gap.
     next: Mutex<Option<Instant>>,
     waiting: AtomicU64,
 }
 
-/// A place among those that wait; given up when it is dropped.
+/// A slot in a queue, which is released on drop.
 struct Place<'a>(&'a Queue);
 
-/// By how much a timer may be late and what it kept back is still made up for. Ours.
+/// The timer delay that is compensated, so that late timers do not lower the rate. Ours.
 const LATE: Duration = Duration::from_millis(5);
 
 impl Limiter {
-    /// For these limits; without any nothing is held up.
+    /// Creates a limiter. Without `limits`, it delays no call.
     pub fn new(limits: Option<&RateLimits>) -> Limiter {
         let Some(limits) = limits else {
             return Limiter::default();
@@ -153,15 +154,15 @@ impl Limiter {
         }
     }
 
-    /// Whether anybody is held to a rate.
+    /// Whether any caller has a rate limit.
     pub fn limits_anybody(&self) -> bool {
         self.others.is_some() || self.by_principal.values().any(Option::is_some)
     }
 
-    /// Waits until a call may be served. Those without a principal count among the others.
+    /// Waits until a call may be served. Calls without a principal share the default rate.
     ///
     /// # Errors
-    /// [`Exceeded`]: it is not served at all.
+    /// [`Exceeded`]: the call is rejected.
     pub async fn pass(&self, principal: Option<&str>) -> Result<(), Exceeded> {
         let own = principal.and_then(|principal| self.by_principal.get(principal));
         let queue = match own {
@@ -275,14 +276,14 @@ mod tests {
             why,
             "Message mesos.scheduler.Call dropped: capacity(2) exceeded"
         );
-        // Who gives up leaves no gap, and no place taken.
+        // A cancelled call leaves no gap, and frees its slot.
         for _ in 0..20 {
             drop(tokio::time::timeout(Duration::from_millis(1), limiter.pass(Some("slow"))).await);
         }
         let start = Instant::now();
         limiter.pass(Some("slow")).await.unwrap();
         assert!(start.elapsed() < Duration::from_secs(1));
-        // Those that are not named share one rate.
+        // Unlisted principals share one rate.
         let start = Instant::now();
         for principal in [None, Some("other"), None] {
             limiter.pass(principal).await.unwrap();

@@ -15,7 +15,7 @@ use self::verifier::Verifier;
 /// The first byte of a TLS connection. Neither an HTTP request nor a plain peer handshake starts with it.
 pub const HANDSHAKE_RECORD: u8 = 0x16;
 
-/// What does the arithmetic.
+/// The cryptography provider for rustls.
 #[expect(
     deprecated,
     reason = "ring is the one provider of this tree, and mail needs the same"
@@ -74,8 +74,9 @@ pub fn rejection(why: &CertificateError) -> String {
     }
 }
 
-/// For tasks on this machine, whose certificates are for names that their clients know. Nothing is told them, and all
-/// that is believed of them is that they answer. Source: Mesos, which has curl do that with `-k`.
+/// A configuration without verification, for checks of local tasks, whose certificates name other
+/// hosts. A check sends no secret, and learns only that the task responds. Source: Mesos, which
+/// runs `curl -k`.
 pub fn unverified() -> Arc<ClientConfig> {
     static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
     let config = CONFIG.get_or_init(|| {
@@ -88,7 +89,8 @@ pub fn unverified() -> Arc<ClientConfig> {
     Arc::clone(config)
 }
 
-/// Takes any certificate, and who has none of its keys, too: some are too old to be read.
+/// Accepts any certificate, even without a valid handshake signature, because some certificates are
+/// too old to parse.
 #[derive(Debug)]
 struct Anybody(Vec<SignatureScheme>);
 

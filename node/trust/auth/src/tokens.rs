@@ -110,9 +110,11 @@ pub fn verify(
     }
 }
 
-/// The current time, sealed with the cluster key. It lets root on a master request an admin token.
+/// The current time, encrypted with the cluster key. It lets root on a master request an admin
+/// token.
 ///
-/// It is bound to the private key of the master that receives it, because an evicted master keeps the cluster key.
+/// It is bound to the private key of the master that receives it, because an evicted master keeps
+/// the cluster key.
 #[derive(Clone)]
 pub struct KeyProof(Vec<u8>);
 

@@ -144,7 +144,7 @@ impl<'a> Workload<'a> {
     }
 }
 
-/// A master cannot resolve names, so this goes by the spelling and refuses what is doubtful.
+/// A master cannot resolve names, so this decides by the spelling and refuses doubtful cases.
 fn of_user(spec: &str) -> Option<String> {
     let (user, group) = spec.split_once(':').unwrap_or((spec, ""));
     // Docker reads an empty user as root, and C libraries read `+0` and `4294967296` as 0.

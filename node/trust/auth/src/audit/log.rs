@@ -145,7 +145,7 @@ pub async fn backlog_grown() {
 /// Stores the entries that an agent has reported, durably. It blocks.
 ///
 /// # Errors
-/// The disk's. Some entries may be stored.
+/// An IO error. Some entries may be stored.
 pub fn import(node: &str, entries: Vec<Entry>) -> io::Result<()> {
     let mut files = lock(&LOG.get().ok_or(io::ErrorKind::NotFound)?.files);
     let chains = &mut files.chains[OF_SITES..];
