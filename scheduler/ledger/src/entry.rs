@@ -1,6 +1,6 @@
-//! Entries: what one position of the log carries, and its bytes.
+//! Log entries and their encoding.
 //!
-//! The order of entries, their index and their durability are not decided here.
+//! Their order, index and durability are decided elsewhere.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use thiserror::Error;
 use crate::hash::append_postcard;
 use crate::{compression, limits};
 
-/// Which module a command is for. Numbers are never used for another module again.
+/// Identifies the module that a command is for. A number is never reused for another module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ModuleNumber(pub u16);
 
@@ -20,12 +20,12 @@ pub const HEADER_VERSION: u16 = FormatLevel::NEWEST.0;
 /// The first byte of every entry: the framing of its commands.
 const ENTRY_FORMAT: u8 = 2;
 
-/// The format in which every header is whole, and nothing says so.
+/// The older format, in which every command has a full header and no flag marks that.
 const WHOLE_HEADERS: u8 = 1;
 /// The format of a compressed entry of [`ENTRY_FORMAT`]. Needs format level 2.
 const COMPRESSED: u8 = 3;
 
-/// What every command carries beside its body.
+/// The metadata of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// In the log, the format level that a master must support to apply the command. During apply,
@@ -35,12 +35,12 @@ pub struct Header {
     pub time: Instant,
     /// Calendar time of the proposer, for records and for cron.
     pub wall: Timestamp,
-    /// In whose name.
+    /// The principal on whose behalf the command runs.
     pub principal: Option<Principal>,
-    /// Retried under the same id, applied once; its node is the origin. A counter of 0 is a command
-    /// that is harmless when applied twice and is not remembered.
+    /// Deduplicates retries: a command is applied once per id. Its node is the sender. Counter 0
+    /// marks an idempotent command, whose outcome is not stored.
     pub request: RequestId,
-    /// The lowest counter that the sender still waits for: outcomes below it are forgotten.
+    /// The lowest counter that the sender still waits for. Outcomes below it are evicted.
     pub lowest: u64,
 }
 
@@ -51,18 +51,18 @@ impl Header {
     }
 }
 
-/// One command: for one module, of a type that only that module knows.
+/// A command for one module. Only that module knows the type of its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// When, who, and under which request.
+    /// Its times, principal and request id.
     pub header: Header,
-    /// For whom.
+    /// The target module.
     pub module: ModuleNumber,
     /// At most [`limits::COMMAND_BODY_BYTES`].
     pub body: Bytes,
 }
 
-/// What one position of the log carries: commands, applied in order.
+/// One log entry: a batch of commands that are applied in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// At most [`limits::COMMANDS_PER_ENTRY`].
@@ -72,7 +72,7 @@ pub struct Entry {
 /// Why an entry cannot be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DecodeError {
-    /// Not even the format byte and a count.
+    /// The entry is too short for a format byte and a count.
     #[error("the entry ends before its first command")]
     Empty,
     /// Written by a newer version.
@@ -83,17 +83,17 @@ pub enum DecodeError {
     UnknownHeader {
         /// Its position in the entry.
         command: usize,
-        /// What it has.
+        /// The version of its header.
         version: u16,
     },
     /// A bound is exceeded.
     #[error("the entry has {what} {size}, at most {limit} are allowed")]
     TooLarge {
-        /// What is counted.
+        /// The name of the bounded quantity.
         what: &'static str,
-        /// How many there are.
+        /// Its actual value.
         size: usize,
-        /// How many there may be.
+        /// Its limit.
         limit: usize,
     },
     /// A command cannot be read.
@@ -102,7 +102,7 @@ pub enum DecodeError {
         /// Its position in the entry.
         command: usize,
     },
-    /// There is more than what was counted.
+    /// Bytes remain after the last command.
     #[error("the entry has {0} bytes after its last command")]
     Trailing(usize),
     /// The body of a command cannot be decoded. The commands before it were applied.
@@ -137,8 +137,8 @@ struct Prefix<H> {
     body: u32,
 }
 
-/// What a header has of its own if its command came with the one before: from the same sender, into the same entry.
-/// Most do, and reading the rest of it would take as long as reading a small command.
+/// A short header, for a command that shares all other fields with the previous one. Most commands
+/// do, and decoding a full header takes as long as decoding a small command.
 #[derive(Serialize, Deserialize)]
 struct Brief {
     counter: u64,
@@ -146,7 +146,7 @@ struct Brief {
 }
 
 impl Brief {
-    /// The header, if the one before says all else of it.
+    /// The short form of `header`, if its other fields equal those of `before`.
     fn of(header: &Header, before: &Header) -> Option<Brief> {
         let brief = Brief {
             counter: header.request.counter,
@@ -181,7 +181,7 @@ impl Brief {
     }
 }
 
-/// Reads what stands before a body; nothing if it is malformed or cut.
+/// Decodes the fields that precede a body. `None` if they are malformed or truncated.
 fn take_prefix<'a>(
     format: u8,
     bytes: &'a [u8],
@@ -204,7 +204,7 @@ fn take_prefix<'a>(
 }
 
 impl Entry {
-    /// The bytes of the entry.
+    /// Encodes the entry.
     ///
     /// # Errors
     /// [`DecodeError::TooLarge`] where [`Entry::decode`] would refuse it.

@@ -1,15 +1,16 @@
-//! The form in which values are hashed: numbers have their full width, as nobody reads them back.
+//! The encoding in which values are hashed. Numbers have their full width, because it is never
+//! decoded.
 //!
-//! What is kept or sent has another one, [`crate::hash::append_postcard`]: shorter, and slower to write.
+//! Storage and messages use [`crate::hash::append_postcard`], which is shorter but slower to write.
 
 use std::fmt::Display;
 
 use serde::{Serialize, Serializer, ser};
 use thiserror::Error;
 
-/// Appends what a value's hash is taken of: no two values of a type have the same.
+/// Appends the hash input of a value. Distinct values of one type have distinct encodings.
 ///
-/// Rows are plain data; one that has no form is a bug of its type.
+/// Rows are plain data, so a value that cannot be encoded is a bug in its type.
 pub fn append_hashed<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     let written = value.serialize(&mut Form(out));
     written.expect("plain data has a form");
@@ -17,7 +18,7 @@ pub fn append_hashed<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
 
 struct Form<'a>(&'a mut Vec<u8>);
 
-/// Why a value has no form.
+/// Why a value cannot be encoded.
 #[derive(Debug, Error)]
 #[error("{0}")]
 struct Formless(String);
@@ -29,7 +30,7 @@ impl ser::Error for Formless {
 }
 
 impl Form<'_> {
-    /// A length or a choice: one byte if it is small, and never the beginning of another one.
+    /// Writes a length or a variant index in a prefix-free encoding. A small one takes one byte.
     #[inline]
     fn count(&mut self, count: u64) {
         match u8::try_from(count) {
@@ -212,7 +213,7 @@ impl Serializer for &mut Form<'_> {
         Ok(self)
     }
 
-    /// Addresses are numbers, as where they are kept.
+    /// IP addresses are then encoded as numbers, as in storage.
     fn is_human_readable(&self) -> bool {
         false
     }
@@ -323,7 +324,7 @@ mod tests {
             Sample::Large(1, 'a'),
             Sample::Large(1 << 127, 'a'),
         ];
-        // Where a length takes more than one byte.
+        // Lengths around the boundary of the one-byte encoding.
         all.extend([253, 254, 255, 256, 257].map(|length| Sample::List(vec![long(length)])));
         let forms: BTreeSet<Vec<u8>> = all.iter().map(form).collect();
         assert_eq!(forms.len(), all.len());

@@ -1,4 +1,4 @@
-//! The hash of a state, kept row by row, and heavy parts of rows that are hashed once.
+//! The incremental hash of a state, and large immutable values that are hashed once.
 
 use std::cell::Cell;
 use std::fmt;
@@ -11,12 +11,12 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 use crate::form::append_hashed;
 
-/// The hash of rows, tables, modules or a whole state: a wrapping sum of row hashes, so that a
-/// change costs the changed row only and the order of changes leaves no trace.
+/// The hash of rows, tables, modules or a whole state. It is a wrapping sum of row hashes, so a
+/// change rehashes only its row, and the order of changes does not matter.
 ///
-/// It finds replicas that differ by a fault; it does not withstand somebody who chooses rows.
+/// It detects replicas that diverge by a fault. It does not resist an attacker who chooses rows.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-// Each row has one: aligned as 128 bits are, it would take more than it is.
+// Every row has one, and the alignment of `u128` would add padding.
 #[repr(C, packed(8))]
 pub struct StateHash(pub u128);
 
@@ -24,18 +24,18 @@ impl StateHash {
     /// The hash of no rows.
     pub const EMPTY: StateHash = StateHash(0);
 
-    /// The hash of one row's bytes in the table of that number.
+    /// The hash of a row's bytes, seeded with its table's number.
     pub fn of_row(table: u64, bytes: &[u8]) -> StateHash {
         StateHash(xxh3_128_with_seed(bytes, table))
     }
 
-    /// Both together.
+    /// Adds another hash.
     #[must_use]
     pub fn with(self, other: StateHash) -> StateHash {
         StateHash(self.0.wrapping_add(other.0))
     }
 
-    /// Without a part that is in it.
+    /// Subtracts a hash that was added before.
     #[must_use]
     pub fn without(self, other: StateHash) -> StateHash {
         StateHash(self.0.wrapping_sub(other.0))
@@ -55,24 +55,24 @@ impl fmt::Debug for StateHash {
     }
 }
 
-/// A heavy part of a row that never changes: shared, and hashed once at its creation, so that a
-/// change of the row beside it costs the light part only. Its encoding is that of the content.
+/// A large immutable part of a row. It is shared, and hashed once at its creation, so a change to
+/// the row rehashes only the other fields. It is encoded as its content.
 pub struct Sealed<T> {
     digest: StateHash,
     content: Arc<T>,
 }
 
-/// The room for hashing that a thread keeps. Ours: most contents are smaller.
+/// The size of the hashing buffer that a thread retains. Ours: most contents are smaller.
 const SCRATCH_BYTES: usize = 4_096;
 
 thread_local! {
-    /// Where contents are written to be hashed: one is sealed for each task, and memory of its own would cost
+    /// A reusable buffer for hashing. Every task creates a `Sealed`, and an allocation would cost
     /// as much as its hash.
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
 impl<T: Serialize> Sealed<T> {
-    /// Seals the content.
+    /// Wraps and hashes the content.
     pub fn new(content: Arc<T>) -> Sealed<T> {
         let mut bytes = SCRATCH.take();
         append_hashed(&*content, &mut bytes);
@@ -157,7 +157,7 @@ impl Flavor for Append<'_> {
     }
 
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        // Most numbers take one byte, of which a copy would cost a call.
+        // Most numbers take one byte, and `push` avoids a call to `memcpy`.
         match bytes {
             [byte] => self.0.push(*byte),
             _ => self.0.extend_from_slice(bytes),

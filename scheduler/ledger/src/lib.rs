@@ -1,9 +1,9 @@
-//! What a ledger is: entries of commands, tables that share structure between versions, a hash of
-//! the whole state, the window that applies a request once, snapshots, and a store of opaque records.
+//! The building blocks of the ledger: entries of commands, copy-on-write tables, a hash of the
+//! whole state, request deduplication, snapshots, and a store of opaque records.
 //!
-//! What deliberately does not live here: any module (agents, offers, services, jobs), which knows
-//! its own commands and rows; consensus, which decides the order of entries; and the disk.
-//! A command's body is bytes to this crate; the composing machine gives it a type.
+//! Other crates have the modules (agents, offers, services, jobs) with their commands and rows, the
+//! consensus that orders entries, and the disk IO. A command's body is opaque here; the state
+//! machine that composes the modules decodes it.
 
 mod compression;
 pub mod entry;

@@ -1,4 +1,4 @@
-//! The bounds of a ledger: what is larger is refused with a typed error.
+//! The limits of the ledger. Larger input is rejected with a typed error.
 
 /// Commands in one entry. Ours: a whole allocation cycle, or what one append gathers.
 pub const COMMANDS_PER_ENTRY: usize = 65_536;

@@ -1,6 +1,7 @@
-//! What every module of the ledger is: a part of the state with a hash, a snapshot and invariants.
+//! The interface of a ledger module: a part of the state with a hash, a snapshot and invariants.
 //!
-//! Commands are not in here: each module has its own, and whoever composes modules types them.
+//! Commands are not part of it. Each module defines its own, and the state machine that composes
+//! the modules decodes them.
 
 use thiserror::Error;
 
@@ -8,27 +9,28 @@ use crate::entry::ModuleNumber;
 use crate::hash::StateHash;
 use crate::snapshot::{Snapshot, SnapshotError, Writer};
 
-/// A part of the ledger's state. A clone is an image: it shares structure and never changes.
+/// A part of the ledger's state. A clone is a snapshot view: it shares structure, and later writes
+/// do not affect it.
 pub trait Module: Clone {
     /// Its number in commands and snapshots.
     const NUMBER: ModuleNumber;
 
-    /// The hash of everything in it.
+    /// The hash of all its rows.
     fn hash(&self) -> StateHash;
 
-    /// Writes all of it as sections.
+    /// Writes its tables as snapshot sections.
     fn write(&self, writer: &mut Writer);
 
-    /// Reads all of it from its sections and rebuilds what is derived.
+    /// Restores it from its snapshot sections, and rebuilds the derived data.
     ///
     /// # Errors
     /// [`SnapshotError`] names the section that cannot be read.
     fn read(snapshot: &mut Snapshot) -> Result<Self, SnapshotError>;
 
-    /// Checks every invariant, at the cost of looking at everything.
+    /// Checks every invariant, with a full scan.
     ///
     /// # Errors
-    /// The first [`Violation`] found: a bug, or memory that went bad.
+    /// The first [`Violation`], which indicates a bug or corrupted memory.
     fn check(&self) -> Result<(), Violation>;
 }
 
@@ -36,10 +38,10 @@ pub trait Module: Clone {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("module {} violates '{invariant}': {detail}", module.0)]
 pub struct Violation {
-    /// Whose.
+    /// The module that has the invariant.
     pub module: ModuleNumber,
     /// Its name.
     pub invariant: &'static str,
-    /// Where and how.
+    /// The location and the details of the violation.
     pub detail: String,
 }

@@ -1,6 +1,6 @@
-//! The window in which a request is applied once, however often it is proposed.
+//! Request deduplication: a request is applied once, however often it is proposed.
 //!
-//! The outcome of a request is bytes here; the composing machine gives it a type.
+//! An outcome is opaque here; the state machine that composes the modules decodes it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -16,20 +16,21 @@ use crate::table::{Row, Table, TableNumber};
 /// What to do with a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It is new: apply it and [`Outcomes::record`] what came of it.
+    /// The command is new. Apply it, and pass its outcome to [`Outcomes::record`].
     Apply,
     /// It was applied before, with this outcome.
     Repeat(Bytes),
-    /// Its sender no longer waits for it, or has a newer life: do not apply it.
+    /// Its sender has released it, or has a newer generation. Do not apply it.
     Stale,
-    /// Its sender has too many outcomes that it did not release: do not apply it, it may be sent
-    /// again under the same id once others were released.
+    /// Its sender has too many unreleased outcomes. Do not apply it. The sender may retry under the
+    /// same id after it has released others.
     Full,
 }
 
-/// Outcomes of recent requests, part of the replicated state.
+/// The outcomes of recent requests, as part of the replicated state.
 ///
-/// Per sender: outcomes from the lowest counter that it waits for, of its newest life.
+/// For each sender, it holds the outcomes of the newest generation, from the lowest counter that
+/// the sender still waits for.
 ///
 /// # Invariants
 /// - every outcome belongs to a known sender, and its counter is at least the sender's lowest;
@@ -100,7 +101,7 @@ impl Outcomes {
         Some(outcome)
     }
 
-    /// Takes note of a command and says whether to apply it. Evicts what its sender released.
+    /// Decides whether to apply a command, and evicts the outcomes that its sender has released.
     pub fn admit(&mut self, header: &Header) -> Admission {
         let request = &header.request;
         if request.counter == 0 {
@@ -117,7 +118,7 @@ impl Outcomes {
             return Admission::Stale;
         }
         let key = (request.node, request.counter);
-        // Most are after all that are kept, and nothing has to be searched for.
+        // Most keys sort after all stored ones, which saves the search.
         let is_newest = self.kept.last().is_none_or(|(last, _)| *last < key);
         if !is_newest && let Some(Kept(outcome)) = self.kept.get(&key) {
             return Admission::Repeat(outcome.clone());
@@ -147,7 +148,7 @@ impl Outcomes {
             .expect("an admitted request has a sender");
     }
 
-    /// The sender of a request, made known if it is new.
+    /// The sender of a request. A new one is registered, and may evict the longest idle one.
     fn meet(&mut self, request: &RequestId, header: &Header) -> Sender {
         if let Some(sender) = self.senders.get(&request.node) {
             return sender.clone();
@@ -173,7 +174,8 @@ impl Outcomes {
         sender
     }
 
-    /// Forgets what a sender no longer waits for: all of its life before, or what is below its lowest.
+    /// Evicts a sender's released outcomes: all of its previous generation, or those below its
+    /// lowest counter.
     fn release(&mut self, header: &Header, life: Generation) -> Sender {
         let request = &header.request;
         let below = match request.generation > life {
@@ -192,7 +194,8 @@ impl Outcomes {
         row.expect("who releases was met")
     }
 
-    /// Takes the hashes of senders that changed, which [`Module::hash`] would take each time.
+    /// Caches the hashes of the changed senders, which [`Module::hash`] would otherwise compute on
+    /// each call.
     pub fn hash_changed(&mut self) {
         self.senders.hash_changed();
     }

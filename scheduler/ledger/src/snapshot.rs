@@ -1,11 +1,11 @@
 //! Snapshots: the state as chunks of rows, each chunk with its own checksum.
 //!
-//! Written from images, so that the state moves on meanwhile. Where chunks are stored and how they
-//! travel is not decided here.
+//! They are written from a snapshot view, so the state can advance meanwhile. The storage and the
+//! transfer of chunks are elsewhere.
 //!
 //! A chunk is `magic, format, kind, sequence, module, table, section version, rows, length,
-//! payload, checksum`, all numbers little endian. Each section begins a chunk of its own. The last
-//! chunk is the trailer: how many chunks and rows there are, and the hash of the whole state.
+//! payload, checksum`, all numbers little endian. Each section begins a new chunk. The last chunk
+//! is the trailer, with the numbers of chunks and rows, and the hash of the whole state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,14 +34,14 @@ const CHECKSUM_BYTES: usize = 8;
 /// Which table a section holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SectionId {
-    /// Of which module.
+    /// The module.
     pub module: ModuleNumber,
-    /// Which of its tables.
+    /// The table within that module.
     pub table: TableNumber,
 }
 
 impl SectionId {
-    /// What distinguishes equal rows of different tables in hashes.
+    /// The hash seed, which distinguishes equal rows of different tables.
     pub(crate) fn seed(self) -> u64 {
         (u64::from(self.module.0) << 16) | u64::from(self.table.0)
     }
@@ -53,15 +53,15 @@ impl std::fmt::Display for SectionId {
     }
 }
 
-/// Why chunks are not a snapshot of this version. Nothing was restored.
+/// Why a snapshot cannot be read. Nothing was restored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SnapshotError {
-    /// Bits flipped, or bytes are missing.
+    /// A chunk is corrupted or truncated.
     #[error("snapshot chunk {chunk} is damaged: {why}")]
     Damaged {
         /// Its position.
         chunk: usize,
-        /// What was found.
+        /// The kind of damage.
         why: &'static str,
     },
     /// Written by a newer version.
@@ -69,32 +69,32 @@ pub enum SnapshotError {
     UnknownFormat {
         /// Its position.
         chunk: usize,
-        /// What it has.
+        /// Its format byte.
         format: u8,
     },
-    /// The trailer is missing or counts something else.
+    /// The trailer is missing, or its counts do not match.
     #[error("the snapshot is incomplete: {0}")]
     Incomplete(&'static str),
-    /// A section that this version needs is not there.
+    /// A required section is missing.
     #[error("the snapshot has no section {section}")]
     Missing {
-        /// Which.
+        /// The missing section.
         section: SectionId,
     },
     /// A section has a newer version.
     #[error("section {section} has version {version}, this version reads at most {known}")]
     Newer {
-        /// Which.
+        /// The affected section.
         section: SectionId,
-        /// What it has.
+        /// Its version in the snapshot.
         version: u16,
-        /// What is known.
+        /// The newest version that this build reads.
         known: u16,
     },
     /// A section that this version does not know.
     #[error("section {section} is not known to this version")]
     Unknown {
-        /// Which.
+        /// The unknown section.
         section: SectionId,
     },
     /// Two sections have the same number.
@@ -106,23 +106,23 @@ pub enum SnapshotError {
     /// A row cannot be read.
     #[error("row {row} of section {section} is malformed")]
     Malformed {
-        /// Which section.
+        /// The affected section.
         section: SectionId,
-        /// Its position in it.
+        /// The row's position in the section.
         row: usize,
     },
     /// Rows are not in ascending order.
     #[error("the rows of section {section} are out of order")]
     Disordered {
-        /// Which section.
+        /// The affected section.
         section: SectionId,
     },
-    /// The restored state is not the one that was written.
+    /// The hash of the restored state differs from the recorded one.
     #[error("the restored state has hash {found}, but the snapshot records {expected}")]
     WrongHash {
-        /// Of the trailer.
+        /// The hash in the trailer.
         expected: StateHash,
-        /// Of the restored state.
+        /// The hash of the restored state.
         found: StateHash,
     },
 }
@@ -161,7 +161,7 @@ pub struct Writer {
     aliases: BTreeMap<SectionId, SectionId>,
 }
 
-/// Where chunks go as soon as they are full.
+/// Receives each chunk as soon as it is full.
 struct Sink(Box<dyn FnMut(Bytes)>);
 
 impl std::fmt::Debug for Sink {
@@ -176,7 +176,7 @@ impl Writer {
         Writer::default()
     }
 
-    /// An empty snapshot whose chunks are not kept: each is given away once it is full.
+    /// An empty snapshot that passes each full chunk to `sink` and does not retain it.
     pub fn into_sink(sink: impl FnMut(Bytes) + 'static) -> Writer {
         Writer {
             sink: Some(Sink(Box::new(sink))),
@@ -215,7 +215,7 @@ impl Writer {
         &self.tables
     }
 
-    /// Begins a section; an empty one is still there when read.
+    /// Begins a section. An empty section is written too.
     pub fn begin(&mut self, section: SectionId, version: u16) {
         self.close_chunk();
         let section = self.aliases.get(&section).copied().unwrap_or(section);
@@ -239,8 +239,7 @@ impl Writer {
         }
     }
 
-    /// Closes the snapshot with the hash of the state it was written of. Without a sink, all of its
-    /// chunks come back.
+    /// Finishes the snapshot with the hash of its state. Returns all chunks, unless it has a sink.
     pub fn finish(mut self, hash: StateHash) -> Arc<[Bytes]> {
         self.close_chunk();
         let mut payload = Vec::with_capacity(28);
@@ -301,23 +300,23 @@ pub fn original_len(chunk: &[u8]) -> usize {
     payload.map_or(chunk.len(), |payload| HEAD_BYTES + payload + CHECKSUM_BYTES)
 }
 
-/// What a chunk says of itself.
+/// The header of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChunkSeen {
     /// Rows of a section.
     Rows {
-        /// Which.
+        /// The section.
         section: SectionId,
         /// Its version.
         version: u16,
-        /// How many.
+        /// The number of rows.
         rows: u32,
     },
-    /// The end, with the hash of the state.
+    /// The trailer, with the hash of the state.
     Trailer(StateHash),
 }
 
-/// Looks at one chunk, the one at that position: its checksum is verified, its rows are not read.
+/// Inspects the chunk at `position`. It verifies the checksum, but does not decode the rows.
 ///
 /// # Errors
 /// [`SnapshotError::Damaged`], or a newer format.
@@ -336,7 +335,7 @@ pub fn look_at(position: usize, bytes: &Bytes) -> Result<ChunkSeen, SnapshotErro
     }
 }
 
-/// A snapshot whose chunks are all there and undamaged; sections are taken out one by one.
+/// A complete snapshot with verified chunks. Readers take its sections one by one.
 #[derive(Debug)]
 pub struct Snapshot {
     sections: Vec<Section>,
@@ -491,7 +490,8 @@ impl Snapshot {
         Ok(SectionRows::new(id, section.pieces))
     }
 
-    /// Ends the reading: every section must have been taken, and the restored state be the written.
+    /// Finishes the restore. Every section must have been taken, and `restored` must equal the
+    /// recorded hash.
     ///
     /// # Errors
     /// [`SnapshotError::Unknown`] or [`SnapshotError::WrongHash`].

@@ -1,6 +1,6 @@
-//! A sorted map in chunks that versions share: the structure under every table and index.
+//! A copy-on-write sorted map, on which every table and index is built.
 //!
-//! It knows no hash and no number; [`crate::Table`] adds those.
+//! It has no hash and no table number; [`crate::Table`] adds those.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,12 +10,14 @@ use std::sync::atomic::{AtomicU64, Ordering as Memory};
 
 use crate::limits::{CHUNKS_PER_BRANCH, ROWS_PER_CHUNK};
 
-/// A sorted map whose clones share all chunks; a write copies the one chunk it touches.
+/// A sorted map whose clones share all chunks. A write copies only the chunk that it touches.
 ///
-/// Used as it is for what can be derived from tables (indices, sums): not hashed, not in
-/// snapshots, rebuilt at restore. A tree of three levels: branches of chunks of rows. `clone`
-/// copies one pointer; the first write after it copies the list of branches, and each later one
-/// the branch and the chunk that it touches, unless they were copied before.
+/// It is used directly for data that is derived from tables (indices, sums). Such data is neither
+/// hashed nor in snapshots, and is rebuilt on restore.
+///
+/// The tree has three levels: branches, chunks and rows. `clone` copies one pointer. The first
+/// write after it copies the list of branches, and each write copies the branch and the chunk that
+/// it touches, if they are still shared.
 ///
 /// # Invariants
 /// - keys strictly ascend within and across chunks;
@@ -27,7 +29,7 @@ pub struct Sorted<K, V> {
     near: Hint,
 }
 
-/// A part of the map: what is below it, and where that begins.
+/// A branch or a chunk: its children, and its first key.
 struct Part<K, T> {
     first: K,
     below: Arc<Vec<T>>,
@@ -62,13 +64,12 @@ struct Place {
     row: usize,
 }
 
-/// Where the last search ended. It may point anywhere: what is found does not depend on it, so that an
-/// image may be searched by many threads.
+/// The position of the last search. Results never depend on it, so it may hold any value, and many
+/// threads may search one snapshot view.
 struct Hint(AtomicU64);
 
 impl Default for Hint {
-    /// Nowhere: no map has so many branches. So a map to which rows are only added is looked at where it ends,
-    /// and not where it begins.
+    /// An invalid position. An append-only map is then searched at its end, not at its start.
     fn default() -> Hint {
         Hint(AtomicU64::new(u64::MAX))
     }
@@ -118,7 +119,7 @@ impl<K, V> Sorted<K, V> {
         Sorted::default()
     }
 
-    /// How many rows.
+    /// The number of rows.
     pub fn len(&self) -> usize {
         self.len
     }
@@ -193,7 +194,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         self.find(key).1
     }
 
-    /// Sets the value of a key; the one it had before comes back.
+    /// Sets the value of a key, and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         if self.branches.is_empty() {
             let chunk = Chunk::new(key.clone(), vec![(key.clone(), value)]);
@@ -228,7 +229,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
             rows.insert(place.row, (key, value));
             return None;
         }
-        // Ascending keys fill chunks to the brim: a new one begins, nothing is split.
+        // Ascending keys start a new chunk instead of splitting, which leaves chunks full.
         let upper = if place.row == ROWS_PER_CHUNK && last {
             let mut upper = Vec::with_capacity(ROWS_PER_CHUNK);
             upper.push((key, value));
@@ -255,7 +256,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         Some(&mut Arc::make_mut(&mut chunk.below)[place.row].1)
     }
 
-    /// Takes a row out.
+    /// Removes a row, and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let (place, found) = self.find(key);
         if !found {
@@ -271,8 +272,8 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         Some(value)
     }
 
-    /// Takes out the rows whose keys are in the range; each value is shown before it goes. Chunks go as a
-    /// whole where they can.
+    /// Removes the rows whose keys are in the range, and calls `show` with each value first. It
+    /// drops whole chunks where possible.
     pub fn remove_range(&mut self, range: &std::ops::Range<K>, mut show: impl FnMut(&V)) {
         while let Some((place, count)) = self.first_in(range) {
             self.len -= count;
@@ -293,7 +294,8 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         }
     }
 
-    /// Where the rows in a range begin, and how many of them are in that chunk: at least one.
+    /// The position of the first row in a range, and the number of the range's rows in that chunk,
+    /// which is at least one.
     fn first_in(&self, range: &std::ops::Range<K>) -> Option<(Place, usize)> {
         let (mut place, _) = self.find(&range.start);
         let chunks = &self.branches.get(place.branch)?.below;
@@ -339,7 +341,7 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
             }
             return (place, found);
         }
-        // The hint stays where it is: keys that are appended need none.
+        // Appended keys need no hint, so it stays unchanged.
         if let Some(place) = self.end_before(key) {
             return (place, false);
         }
@@ -361,8 +363,8 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
 }
 
 impl<K: Ord, V> Sorted<K, V> {
-    /// The end of the last chunk, if the key is after all others: most keys of a ledger ascend, and
-    /// those are not searched for.
+    /// The end of the last chunk, if the key is greater than all others. Most ledger keys ascend,
+    /// so this saves the search.
     fn end_before(&self, key: &K) -> Option<Place> {
         let chunks = &self.branches.last()?.below;
         let rows = &chunks.last()?.below;
@@ -374,8 +376,8 @@ impl<K: Ord, V> Sorted<K, V> {
         })
     }
 
-    /// What [`Sorted::find`] finds, if it is at a place or right beside: a row that is written was mostly
-    /// looked at before, and keys that are written one after the other are mostly neighbours.
+    /// The result of [`Sorted::find`], if it is at or next to `near`. A write usually follows a
+    /// read of the same row, and consecutive writes are usually adjacent.
     fn beside(&self, near: Place, key: &K) -> Option<(Place, bool)> {
         let chunks = &self.branches.get(near.branch)?.below;
         let rows = &chunks.get(near.chunk)?.below;
@@ -409,13 +411,13 @@ impl<K: Ord, V> Sorted<K, V> {
 
 /// The last part that does not begin after the key, else the first.
 fn part_of<K: Ord, T>(parts: &[Part<K, T>], key: &K) -> usize {
-    // Whether the first one begins after the key makes no difference.
+    // The first part is the default, so its key needs no comparison.
     let later = parts.get(1..).unwrap_or_default();
     later.partition_point(|part| part.first.cmp(key) != Ordering::Greater)
 }
 
-/// Makes room for one more in a list that never has more than so many. Most lists stay as they are for long: by
-/// itself one would grow to twice its length, and beyond the bound.
+/// Reserves room for one more element in a list of at most `bound`. Most lists rarely grow, and the
+/// default doubling would waste memory and exceed the bound.
 fn make_room<T>(list: &mut Vec<T>, bound: usize) {
     if list.len() == list.capacity() {
         let step = list.len().max(4).min(bound / 4);
@@ -423,8 +425,8 @@ fn make_room<T>(list: &mut Vec<T>, bound: usize) {
     }
 }
 
-/// Adds a row to a full chunk; the upper half of its rows comes back. Only the half with the new row has room for
-/// more: keys that are written one after the other are mostly neighbours, and never come back to the other one.
+/// Inserts a row into a full chunk, and returns the upper half of its rows. Only the half with the
+/// new row keeps spare capacity, because consecutive writes are usually adjacent.
 fn split_rows<T>(rows: &mut Vec<T>, at: usize, row: T) -> Vec<T> {
     let half = rows.len() / 2;
     if at <= half {
@@ -453,7 +455,8 @@ fn split_branch<K: Clone, V>(branches: &mut Vec<Branch<K, V>>, at: usize) {
     branches.insert(at + 1, Branch::new(first, upper));
 }
 
-/// Puts right what stands above a chunk of which rows were taken from that place on.
+/// Repairs a chunk after rows were removed from `place` on: updates its first key, and merges or
+/// removes it.
 fn mend_chunk<K: Clone, V: Clone>(chunks: &mut Vec<Chunk<K, V>>, place: Place) {
     match chunks[place.chunk].below.first() {
         None => {
@@ -468,7 +471,7 @@ fn mend_chunk<K: Clone, V: Clone>(chunks: &mut Vec<Chunk<K, V>>, place: Place) {
     }
 }
 
-/// The same for the branch of that chunk.
+/// Repairs the branch of that chunk in the same way.
 fn mend_branch<K: Clone, V>(branches: &mut Vec<Branch<K, V>>, place: Place) {
     match branches[place.branch].below.first() {
         None => {
@@ -614,7 +617,7 @@ mod tests {
             let mut images: Vec<(Sorted<u64, u64>, BTreeMap<u64, u64>)> = Vec::new();
             let mut key = 0;
             for step in 0..3_000_u64 {
-                // Runs of neighbours, in both directions, and leaps.
+                // Runs of adjacent keys in both directions, and random jumps.
                 key = match rng.below(4) {
                     0 => rng.below(400),
                     1 => (key + 399) % 400,
@@ -697,7 +700,7 @@ mod tests {
             from..from + rng.below(300)
         };
         let mut ranges: Vec<_> = (0..60).map(some).collect();
-        // Nothing, the first branch, and what is left.
+        // An empty range, the first branch, and the rest.
         ranges.extend([7..7, 0..count / 3, 0..count]);
         for range in ranges {
             let mut shown = Vec::new();
@@ -732,7 +735,7 @@ mod tests {
         let count = 100 * ROWS_PER_CHUNK as u64;
         let descending: Sorted<u64, u64> = (0..count).rev().map(|key| (key, key)).collect();
         assert!(room(&descending) < 1.1, "{}", room(&descending));
-        // Runs of neighbours, each before what was there.
+        // Runs of adjacent keys, each below all existing keys.
         let runs = (0..count).map(|key| (count - key / 10 * 10 + key % 10, key));
         let runs: Sorted<u64, u64> = runs.collect();
         assert!(room(&runs) < 1.3, "{}", room(&runs));

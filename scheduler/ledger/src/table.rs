@@ -1,4 +1,4 @@
-//! Tables: sorted rows with a hash that follows every change.
+//! Tables: sorted rows with an incrementally updated hash.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,25 +12,27 @@ use crate::hash::StateHash;
 use crate::snapshot::{SectionId, Snapshot, SnapshotError, Writer};
 use crate::sorted::{Range, Rows, Sorted};
 
-/// Which table of its module, in hashes and snapshots. Numbers are never used for another table.
+/// Identifies a table within its module, in hashes and snapshots. A number is never reused for
+/// another table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TableNumber(pub u16);
 
-/// The value of a table's row. No maps by hash, no floating point: equal rows have equal bytes.
+/// The value of a table's row. It must not contain hash maps or floats, so that equal rows have
+/// equal bytes.
 pub trait Row: Clone + Serialize + DeserializeOwned {
-    /// Appends what the row's hash is taken of: all of it, or, where a part of it is
-    /// [`crate::Sealed`], the digest of that part and the rest.
+    /// Appends the row's hash input. A [`crate::Sealed`] part contributes only its digest.
     fn hashed(&self, out: &mut Vec<u8>) {
         append_hashed(self, out);
     }
 }
 
-/// Sorted rows whose clones share structure, with a hash that is kept at every change.
+/// A copy-on-write table of sorted rows, with an incrementally updated hash.
 ///
 /// # Invariants
-/// - the hash is the sum of the hashes of all rows, each taken of table, key and value;
-/// - `sum` is the sum of the hashes that the rows hold;
-/// - the key of a row that holds none is in `changed`; others may be there, too, and twice;
+/// - the hash is the sum of the row hashes, each of which covers table, key and value;
+/// - `sum` is the sum of the hashes that are cached in the rows;
+/// - the key of a row without a cached hash is in `changed`, which may also have other keys and
+///   duplicates;
 /// - a clone is never changed by writes to another.
 pub struct Table<K, V> {
     /// Seeds the hashes of the rows.
@@ -39,14 +41,14 @@ pub struct Table<K, V> {
     section: SectionId,
     rows: Sorted<K, Hashed<V>>,
     sum: StateHash,
-    /// Rows that are changed again and again: their hashes are taken when they are asked for.
+    /// The keys of frequently updated rows, whose hashes are computed lazily.
     changed: Vec<K>,
     scratch: Vec<u8>,
 }
 
 struct Hashed<V> {
     value: V,
-    /// [`StateHash::EMPTY`] while it is still to be taken.
+    /// [`StateHash::EMPTY`] until it is computed.
     hash: StateHash,
 }
 
@@ -82,7 +84,8 @@ where
         Table { section, ..self }
     }
 
-    /// The sum of all rows' hashes; at the cost of those that [`Table::hash_changed`] would take.
+    /// The sum of all row hashes. It computes the pending ones, which [`Table::hash_changed`] would
+    /// cache.
     pub fn hash(&self) -> StateHash {
         let changed: BTreeSet<&K> = self.changed.iter().collect();
         let mut scratch = Vec::new();
@@ -95,7 +98,7 @@ where
         })
     }
 
-    /// Takes the hashes that [`Table::update_often`] put off.
+    /// Computes and caches the hashes that [`Table::update_often`] has deferred.
     pub fn hash_changed(&mut self) {
         while let Some(key) = self.changed.pop() {
             let Some(row) = self.rows.get_mut(&key) else {
@@ -108,7 +111,7 @@ where
         }
     }
 
-    /// How many rows.
+    /// The number of rows.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
@@ -134,7 +137,7 @@ where
         new.unshared(old).chain(old.unshared(new))
     }
 
-    /// Sets the value of a key; the one it had before comes back.
+    /// Sets the value of a key, and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let hash = self.hash_of(&key, &value);
         self.sum = self.sum.with(hash);
@@ -155,8 +158,8 @@ where
         Some(result)
     }
 
-    /// The same for a row that many commands of an entry change, such as a counter: its hash is taken
-    /// once, by [`Table::hash_changed`].
+    /// Like [`Table::update`], for a row that many commands of an entry change, such as a counter.
+    /// Its hash is computed once, by [`Table::hash_changed`].
     pub fn update_often<R>(&mut self, key: &K, change: impl FnOnce(&mut V) -> R) -> Option<R> {
         let row = self.rows.get_mut(key)?;
         if row.hash != StateHash::EMPTY {
@@ -167,14 +170,14 @@ where
         Some(change(&mut row.value))
     }
 
-    /// Takes a row out.
+    /// Removes a row, and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let row = self.rows.remove(key)?;
         self.sum = self.sum.without(row.hash);
         Some(row.value)
     }
 
-    /// Takes out the rows whose keys are in the range; returns how many there were.
+    /// Removes the rows whose keys are in the range, and returns their number.
     pub fn remove_range(&mut self, range: &std::ops::Range<K>) -> usize {
         let (before, sum) = (self.rows.len(), &mut self.sum);
         self.rows
@@ -280,8 +283,8 @@ where
         }
     }
 
-    /// The hash as it is when every row's is taken anew: equal to [`Table::hash`], or a row was
-    /// changed behind the table's back.
+    /// Recomputes the hash from all rows. It differs from [`Table::hash`] only if a row was changed
+    /// without the table's knowledge.
     pub fn rehash(&self) -> StateHash {
         let mut scratch = Vec::new();
         self.iter().fold(StateHash::EMPTY, |sum, (key, value)| {
@@ -395,7 +398,8 @@ mod tests {
         let mut hashes = Vec::new();
         for step in 0..2_000 {
             let key = rng.below(100);
-            // Few keys are written often, so that rows without a hash are mostly met again.
+            // A few keys are written often, so that operations frequently hit rows without a cached
+            // hash.
             let often = key % 4;
             match rng.below(8) {
                 0 | 1 => drop(table.insert(key, format!("{step}"))),
