@@ -1,10 +1,10 @@
-//! When a job is due next, by the calendar of its time zone.
+//! Computes a job's scheduled times in its time zone.
 //!
-//! Only a leader asks, and writes the answer into the ledger: replicas need not have the same time zone data. Agents ask
-//! for the jobs that they run by themselves, and nobody else does for these.
+//! Only the leader evaluates a schedule, and it writes the result to the ledger, so replicas need
+//! not have the same time zone data. Agents alone evaluate the schedules of their local jobs.
 //!
-//! Unless a job says otherwise, an hour that clocks skip is made up for right after it, and one that they repeat counts
-//! once, the first time.
+//! By default, a time in an hour that daylight saving skips runs right after that hour, and a time
+//! in a repeated hour runs only in its first pass.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use super::cron::Cron;
 use super::cursor::Cursor;
 use crate::limits::ON_TIME;
 
-/// Times on the wall that are passed over for one that is ahead. Ours.
+/// The maximum number of local times that one search visits. Ours.
 const LOOKS: u32 = 10_000;
 
-/// Of the calendar, on average.
+/// The average length of a Gregorian month.
 const DAYS_OF_A_MONTH: f64 = 30.436_875;
 const NANOS_OF_A_DAY: f64 = 86_400e9;
 
-/// Names that Java knows beside those of the time zone database. Source: java.time.ZoneId, SHORT_IDS.
+/// Java's aliases for time zones. Source: `java.time.ZoneId.SHORT_IDS`.
 const JAVA: [(&str, &str); 25] = [
     ("ACT", "Australia/Darwin"),
     ("AET", "Australia/Sydney"),
@@ -61,7 +61,7 @@ fn database() -> &'static TimeZoneDatabase {
     BUNDLED.get_or_init(TimeZoneDatabase::bundled)
 }
 
-/// A zone by its name; an unknown one is none.
+/// Looks up a time zone. `None` if the name is unknown.
 pub fn zone(name: &str) -> Option<TimeZone> {
     match name {
         "" | "UTC" | "Z" | "GMT" => Some(TimeZone::UTC),
@@ -103,13 +103,13 @@ fn timestamp(at: &ZonedDateTime) -> Option<Timestamp> {
     Some(Timestamp::from_nanos(nanos))
 }
 
-/// The fields of a clock on the wall in a zone, as a time.
+/// Converts a local time in a zone to a timestamp.
 pub fn at_wall(wall: DateTime, zone_name: &str) -> Option<Timestamp> {
     let zone = zone(zone_name)?;
     timestamp(&wall.to_zoned_datetime(zone).ok()?)
 }
 
-/// The time that follows one that is of the schedule; `None` if there is none.
+/// The scheduled time after `at`, which must itself be a scheduled time. `None` if there is none.
 pub fn following(schedule: &Schedule, at: Timestamp) -> Option<Timestamp> {
     let zone = zone(&schedule.zone).unwrap_or(TimeZone::UTC);
     match &schedule.step {
@@ -144,7 +144,8 @@ pub fn first_time(schedule: &Schedule) -> Option<Timestamp> {
     }
 }
 
-/// Each is so many periods after the first: a day without that hour, or a month without that day, changes no other one.
+/// Each time is a multiple of the period after the first. So a day without that hour, or a month
+/// without that day, shifts no other time.
 fn following_day(
     schedule: &Schedule,
     (months, days, nanos): (u32, u32, u64),
@@ -178,7 +179,7 @@ fn following_day(
     times.flatten().flatten().find(|next| *next > at)
 }
 
-/// When a time comes by the rules for clocks that are put forward or back: not at all, once or twice.
+/// Applies the daylight saving rules to a local time, which then occurs zero, one or two times.
 fn by_clocks(next: &ZonedDateTime, is_skipped: bool, clocks: Clocks) -> [Option<Timestamp>; 2] {
     if is_skipped && clocks.skipped == SkippedHour::Skip {
         return [None, None];
@@ -200,7 +201,7 @@ fn by_clocks(next: &ZonedDateTime, is_skipped: bool, clocks: Clocks) -> [Option<
     [timestamp(next), again]
 }
 
-/// When a clock on the wall that is so far from UTC shows that.
+/// Converts a local time at a UTC offset to a timestamp.
 fn on_wall(wall: DateTime, offset: Offset) -> Option<Timestamp> {
     let at = offset.to_timestamp(wall).ok()?;
     let nanos = i64::try_from(at.as_nanosecond()).ok()?;
@@ -220,7 +221,8 @@ pub(super) fn following_cron(
         return Some(next);
     }
     let runs_skipped = clocks.skipped == SkippedHour::Run;
-    // Times of a skipped hour come after it, among the regular ones: the next time is the earliest of both kinds.
+    // The times of a skipped hour run after it, among the regular ones. The next time is the
+    // earliest of both kinds.
     let mut shifted = runs_skipped.then(|| after_skipped(cron, &now)).flatten();
     let mut wall = now.datetime();
     for _ in 0..LOOKS {
@@ -230,7 +232,7 @@ pub(super) fn following_cron(
             shifted = shifted.or_else(|| on_wall(wall, before).filter(|_| runs_skipped));
             continue;
         }
-        // Of an hour that comes twice the second is past the first.
+        // A repeated time resolves to its first pass, which may already be past.
         let next = timestamp(&wall.to_zoned_datetime(zone.clone()).ok()?)?;
         if next > at {
             return Some(shifted.map_or(next, |shifted| shifted.min(next)));
@@ -239,7 +241,8 @@ pub(super) fn following_cron(
     shifted
 }
 
-/// The next time of a skipped hour, if clocks were put forward so recently that such times are still to come.
+/// The next time of a skipped hour, if clocks were put forward so recently that such times are
+/// still pending.
 fn after_skipped(cron: &Cron, now: &ZonedDateTime) -> Option<Timestamp> {
     let (zone, at) = (now.time_zone(), now.timestamp());
     let before = zone.to_offset(at.checked_sub(SignedDuration::from_hours(24)).ok()?);
@@ -251,12 +254,12 @@ fn after_skipped(cron: &Cron, now: &ZonedDateTime) -> Option<Timestamp> {
     on_wall(wall, before).filter(|_| matches!(offset, AmbiguousOffset::Gap { .. }))
 }
 
-/// The next time in an hour that clocks repeat and in which it is now, where each of its times comes twice.
+/// The next time within the current repeated hour, for a job that runs in both passes.
 fn within_repeated(cron: &Cron, now: &ZonedDateTime) -> Option<Timestamp> {
     let (zone, wall) = (now.time_zone(), now.datetime());
     let is_repeated = |at: &DateTime| {
         let offset = zone.to_ambiguous_timestamp(*at).offset();
-        // That of another year is none of this one.
+        // Ignore the repeated hour of another year.
         let is_near = at.duration_since(wall).abs() < SignedDuration::from_hours(24);
         is_near && matches!(offset, AmbiguousOffset::Fold { .. })
     };
@@ -266,7 +269,7 @@ fn within_repeated(cron: &Cron, now: &ZonedDateTime) -> Option<Timestamp> {
     if let Some(next) = cron.after(wall).filter(is_repeated) {
         return on_wall(next, now.offset());
     }
-    // Clocks are put back, and the hour begins again.
+    // Continue in the second pass, after clocks are put back.
     let change = zone.following(now.timestamp()).next();
     let change = change.filter(|_| now.offset() == before)?;
     let begin = change.offset().to_datetime(change.timestamp());
@@ -275,19 +278,19 @@ fn within_repeated(cron: &Cron, now: &ZonedDateTime) -> Option<Timestamp> {
     on_wall(next, change.offset())
 }
 
-/// Times that follow each other and share a fate.
+/// Consecutive scheduled times with the same outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Series {
-    /// The first.
+    /// The first time.
     pub first: Timestamp,
-    /// The last.
+    /// The last time.
     pub last: Timestamp,
-    /// How many.
+    /// The number of times.
     pub times: u32,
 }
 
 impl Series {
-    /// One time.
+    /// A series of one time.
     pub fn of(at: Timestamp) -> Series {
         Series {
             first: at,
@@ -297,28 +300,28 @@ impl Series {
     }
 }
 
-/// What a leader finds that a job was due: each time since the last look has its fate.
+/// The outcome of each scheduled time of a job since the leader's last evaluation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Due {
-    /// Times that are over and too late.
+    /// The times that are too late to run.
     pub missed: Option<Series>,
-    /// Times that may still begin, and are not made up for.
+    /// The times that could still run, but that the catch-up policy skips.
     pub skipped: Option<Series>,
-    /// The one to run now.
+    /// The time to run now.
     pub at: Option<Timestamp>,
-    /// The next one.
+    /// The next scheduled time.
     pub next: Option<Timestamp>,
 }
 
 impl Due {
-    /// How many times that are.
+    /// The number of times that were consumed.
     pub fn times(&self) -> u32 {
         let series = [self.missed, self.skipped].into_iter().flatten();
         let all = series.fold(0, |sum: u32, series| sum.saturating_add(series.times));
         all.saturating_add(u32::from(self.at.is_some()))
     }
 
-    /// The last of them.
+    /// The last time that was consumed.
     pub fn last(&self) -> Option<Timestamp> {
         let series = [self.missed, self.skipped].into_iter().flatten();
         series.map(|series| series.last).chain(self.at).max()
@@ -330,13 +333,13 @@ fn earlier(at: Timestamp, by: Duration) -> Timestamp {
     Timestamp::from_nanos(at.as_nanos().saturating_sub(nanos))
 }
 
-/// A time so much later.
+/// Adds a duration to a timestamp.
 pub fn later(at: Timestamp, by: Duration) -> Timestamp {
     let nanos = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
     Timestamp::from_nanos(at.as_nanos().saturating_add(nanos))
 }
 
-/// What is due of a job whose next time has come, and of which so many times are left.
+/// Evaluates a job whose `next` time has passed, and that has `left` times remaining.
 pub fn due(
     spec: &JobSpec,
     schedule: &Schedule,
@@ -348,7 +351,7 @@ pub fn due(
     due_by(spec.catch_up, spec.lateness, cursor, now)
 }
 
-/// Sorts the times from the cursor until `now` by their fates.
+/// Classifies the times from the cursor until `now` by their outcome.
 pub fn due_by(
     catch_up: CatchUp,
     lateness: Option<Duration>,
@@ -395,20 +398,20 @@ pub fn runs_from(
     found.at.into_iter().chain(later).take(count).collect()
 }
 
-/// The last moment that there is.
+/// The latest representable timestamp.
 pub const END: Timestamp = Timestamp::from_nanos(i64::MAX);
 
-/// The next moment.
+/// The timestamp one nanosecond later.
 pub fn just_after(at: Timestamp) -> Timestamp {
     Timestamp::from_nanos(at.as_nanos().saturating_add(1))
 }
 
-/// The previous moment.
+/// The timestamp one nanosecond earlier.
 pub fn just_before(at: Timestamp) -> Timestamp {
     Timestamp::from_nanos(at.as_nanos().saturating_sub(1))
 }
 
-/// The next times of a job, its next one among them.
+/// The next `count` times of a job, starting with `next`.
 pub fn upcoming(
     schedule: &Schedule,
     next: Option<Timestamp>,
@@ -421,7 +424,7 @@ pub fn upcoming(
         .collect()
 }
 
-/// The times of a schedule from one moment to another, both included, but at most so many.
+/// At most `most` scheduled times from `from` to `to`, both inclusive.
 pub fn between(schedule: &Schedule, from: Timestamp, to: Timestamp, most: usize) -> Vec<Timestamp> {
     let nanos = |at: Timestamp| at.as_nanos();
     let first = match schedule.step {
@@ -448,8 +451,8 @@ pub fn between(schedule: &Schedule, from: Timestamp, to: Timestamp, most: usize)
     times.take_while(|at| *at <= to).take(most).collect()
 }
 
-/// How many times a schedule has from one moment to another, both included; of those by days and by cron ten thousand
-/// at most.
+/// The number of scheduled times from `from` to `to`, both inclusive. It is capped at 10,000 for
+/// cron expressions and for periods of days or months.
 pub fn count(schedule: &Schedule, from: Timestamp, to: Timestamp) -> u32 {
     let Step::Period {
         months: 0,
@@ -467,13 +470,13 @@ pub fn count(schedule: &Schedule, from: Timestamp, to: Timestamp) -> u32 {
     u32::try_from(steps).unwrap_or(u32::MAX).saturating_add(1)
 }
 
-/// The day after one, if there is one.
+/// The next day, unless it is out of range.
 pub(super) fn tomorrow(day: Date) -> Option<Date> {
     day.tomorrow().ok()
 }
 
-/// Reads a start as Chronos takes it: a date, perhaps with a time, perhaps with an offset. A zone takes the place of
-/// the offset, and the fields stay as they are.
+/// Parses a start time as Chronos does: a date, with an optional time and offset. A zone name
+/// replaces the offset and keeps the local time.
 pub fn start(text: &str, zone_name: &str) -> Option<Timestamp> {
     let (wall, offset) = super::start::parse(text)?;
     match zone_name {
@@ -515,7 +518,7 @@ pub fn anchor(schedule: &mut Schedule, start: &str) {
     }
 }
 
-/// A time by the calendar of a zone, as `2026-01-31T13:05:09.250+01:00`.
+/// Formats a time in a zone, as `2026-01-31T13:05:09.250+01:00`.
 pub fn show(at: Timestamp, zone_name: &str) -> String {
     let zone = zone(zone_name).unwrap_or(TimeZone::UTC);
     if zone == TimeZone::UTC {
@@ -525,7 +528,7 @@ pub fn show(at: Timestamp, zone_name: &str) -> String {
     shown.unwrap_or_else(|| at.to_string())
 }
 
-/// A time by the calendar of UTC, as `01/31/26 13:05:09`. Source: Chronos, facts 2.
+/// Formats a time in UTC, as `01/31/26 13:05:09`. Source: Chronos, facts 2.
 pub fn show_short(at: Timestamp) -> String {
     let shown = zoned(at, &TimeZone::UTC).map(|at| at.strftime("%m/%d/%y %H:%M:%S").to_string());
     shown.unwrap_or_else(|| at.to_string())

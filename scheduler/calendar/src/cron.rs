@@ -1,4 +1,4 @@
-//! Expressions of cron: five fields, or six with seconds in front, and `@daily` and its like.
+//! Cron expressions: five fields, six with leading seconds, or an alias such as `@daily`.
 
 use jiff::civil::{Date, DateTime};
 
@@ -23,13 +23,13 @@ impl Set {
         self.0.checked_ilog2().map(|bit| bit as i8)
     }
 
-    /// The first that is at least this.
+    /// The smallest member that is at least `least`.
     fn from(self, least: i8) -> Option<i8> {
         (least..60).find(|number| self.has(*number))
     }
 }
 
-/// An expression, read.
+/// A parsed cron expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cron {
     seconds: Set,
@@ -38,11 +38,12 @@ pub struct Cron {
     days: Set,
     months: Set,
     weekdays: Set,
-    /// Whether days of the month and of the week are both named: then either will do.
+    /// Whether both the day of the month and the weekday are restricted. A day then matches if
+    /// either does.
     either: bool,
 }
 
-/// Days that are looked at for the next one: the 29th of February may be eight years away.
+/// The number of days to search for the next match: 29 February can be eight years away.
 const DAYS: u32 = 366 * 9;
 
 const MONTHS: [&str; 12] = [
@@ -70,10 +71,10 @@ const WEEKDAYS: [&str; 7] = [
 ];
 
 impl Cron {
-    /// Reads an expression.
+    /// Parses an expression.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// The expression is invalid.
     pub fn parse(text: &str) -> Result<Cron, String> {
         let expanded = expand(text);
         let text = match expanded.as_deref().unwrap_or(text).trim() {
@@ -111,10 +112,10 @@ impl Cron {
         }
     }
 
-    /// The first time after one, on a clock on the wall.
+    /// The first matching local time after `at`.
     pub fn after(&self, at: DateTime) -> Option<DateTime> {
         let (mut day, time) = (at.date(), at.time());
-        // From the next second of that day on, then from the beginning of each day.
+        // Search the first day from the next second, and later days from midnight.
         let mut from = Some((time.hour(), time.minute(), time.second() + 1));
         for _ in 0..DAYS {
             if self.is_on(day)
@@ -149,7 +150,7 @@ impl Cron {
         is_day && self.months.has(day.month())
     }
 
-    /// The first time of a day from this on.
+    /// The first matching time of day at or after this one.
     fn within(&self, (hour, minute, second): (i8, i8, i8)) -> Option<(i8, i8, i8)> {
         let first_second = self.seconds.from(0)?;
         let first_minute = self.minutes.from(0)?;

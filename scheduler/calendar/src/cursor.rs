@@ -22,7 +22,8 @@ pub struct Cursor<'a> {
     next: Option<Timestamp>,
     /// How many times remain; unlimited if absent.
     left: Option<u32>,
-    /// A walk reached [`CALENDAR_STEPS`]. The cursor takes nothing more, because the fate of the next time is unknown.
+    /// A walk reached [`CALENDAR_STEPS`]. The cursor takes nothing more, because the outcome of the
+    /// next time is unknown.
     is_cut_short: bool,
 }
 
@@ -47,14 +48,14 @@ impl<'a> Cursor<'a> {
         self.next.filter(|_| self.left != Some(0))
     }
 
-    /// Takes the next time, if it has come.
+    /// Takes the next time, if it is due.
     pub fn take_one(&mut self, now: Timestamp) -> Option<Timestamp> {
         let at = self.upcoming_before(just_after(now))?;
         self.pass(Series::of(at));
         Some(at)
     }
 
-    /// Takes the times that have come, except the latest one.
+    /// Takes the times that are due, except the latest one.
     pub fn take_all_but_last(&mut self, now: Timestamp) -> Option<Series> {
         let mut probe = self.clone();
         let all = probe.take_before(just_after(now))?;

@@ -11,10 +11,11 @@ use crate::cron::Cron;
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Reads a schedule: an interval, or an expression of cron, which Chronos has not. Without a start it begins now.
+/// Parses a schedule: an interval, or a cron expression, which is an extension to Chronos. Without
+/// a start, it begins at `now`.
 ///
 /// # Errors
-/// What is wrong with it, for people.
+/// The schedule is invalid.
 pub fn parse(text: &str, zone: &str, clocks: Clocks, now: Timestamp) -> Result<Schedule, String> {
     parse_as("Cannot parse schedule", text, zone, clocks, now)
 }
@@ -100,12 +101,12 @@ fn too_late(text: &str) -> String {
 fn known_zone(zone: &str) -> Arc<str> {
     match calendar::zone(zone) {
         Some(_) => Arc::from(zone),
-        // Source: Java takes a name that it does not know for GMT.
+        // Java treats an unknown zone name as GMT.
         None => Arc::from("GMT"),
     }
 }
 
-/// Whether a start is of a year that does not fit in a time.
+/// Whether the year of a start is outside the range of timestamps.
 fn is_far(start: &str) -> bool {
     let year = start
         .split('-')
@@ -165,7 +166,7 @@ fn parts(text: &str) -> Option<Vec<(&str, char)>> {
     Some(found)
 }
 
-/// A schedule as it goes on: with its next time, and how many are left.
+/// Formats the remaining schedule: its next time, and the number of times left.
 pub fn show(schedule: &Schedule, next: Option<Timestamp>, left: Option<u32>) -> String {
     let start = calendar::show(next.unwrap_or(schedule.first), &schedule.zone);
     show_from(schedule, &start, left)
@@ -203,7 +204,7 @@ fn show_period(months: u32, days: u32, nanos: u64) -> String {
     let mut text = "P".to_owned();
     let mut push = |number: u64, unit: &str| {
         if number > 0 {
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(text, "{number}{unit}");
         }
     };
