@@ -1,5 +1,5 @@
-//! Has the linker put together what an idle node runs (`layout/README.md`), and records the
-//! git commit for `shoal version`.
+//! Makes the linker group the code that an idle node runs (`layout/README.md`), and records the git
+//! commit for `shoal version`.
 
 use std::env;
 use std::path::Path;
@@ -12,7 +12,7 @@ fn main() {
     println!("cargo::rerun-if-changed={SCRIPT}");
     let said = |name: &str| env::var(name).unwrap_or_default();
     let flags = said("CARGO_ENCODED_RUSTFLAGS");
-    // Other linkers take minutes for it, or do not read it.
+    // Other linkers take minutes to process the layout script, or do not support it.
     let is_usual = said("RUSTC_LINKER").is_empty() && !flags.contains("link");
     let has_lld = said("TARGET") == "x86_64-unknown-linux-gnu" && is_usual;
     // cargo-zigbuild links with Zig's copy of lld.

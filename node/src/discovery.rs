@@ -7,8 +7,8 @@ use shoal_gossip_shell::gossip::memory::Memory;
 use shoal_gossip_shell::gossip::{self, Gossip, mdns};
 use tokio::sync::watch;
 
-/// The addresses that the operator gave, and those of members known before, unless this node left
-/// them for good.
+/// The configured seed addresses, plus those of remembered members unless this node has left the
+/// cluster.
 pub fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
     let mut addresses = config.join.clone();
     if memory.left && !config.serf.rejoin_after_leave {
@@ -21,7 +21,7 @@ pub fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
     addresses
 }
 
-/// Looks for members where they may turn up later.
+/// Starts the discovery of members that may appear later.
 pub fn discover(config: &NodeConfig, gossip: &Gossip, rng: &Prng) {
     if let Some(file) = &config.join_file {
         tokio::spawn(gossip::join_file::watch(gossip.clone(), file.clone()));

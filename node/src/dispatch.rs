@@ -110,7 +110,8 @@ async fn answer(
     }
     match (&routed.endpoint, api.master.get()) {
         (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,
-        // This future is as large as the largest answer's, and would be moved about with each call of a framework.
+        // This future is as large as the largest handler's. Unboxed, it would be copied for every
+        // scheduler call.
         _ => Box::pin(dispatch(api, door, caller, routed, request)).await,
     }
 }
@@ -123,7 +124,7 @@ async fn metrics(api: &Arc<Api>, caller: &Caller, headers: &http::HeaderMap) -> 
     .await
 }
 
-/// Answers what may be asked.
+/// Passes an authorized request to its handler.
 async fn dispatch(
     api: &Arc<Api>,
     door: Door,
@@ -251,7 +252,7 @@ fn serve_page(api: &Api, page: &Page, path: &str) -> Reply {
     }
 }
 
-/// Answers what a master of Mesos does.
+/// Serves the Mesos endpoints of a master.
 async fn of_master(
     api: &Arc<Api>,
     caller: &Caller,
@@ -319,8 +320,9 @@ async fn of_master(
     }
 }
 
-/// In the form of the API that was called. Our command line writes by the last two, and needs to know that it may
-/// ask another master.
+/// The 503 response of a node that is not a master, in the format of the called API. The CLI writes
+/// through the Marathon and Chronos APIs, and `unchanged` tells it that it may retry at another
+/// master.
 fn no_foreign_master(endpoint: &Endpoint) -> Reply {
     let (status, why) = (
         StatusCode::SERVICE_UNAVAILABLE,
@@ -338,7 +340,7 @@ fn no_master() -> Reply {
     )
 }
 
-/// A filter that cannot be read must not be taken for none.
+/// The 400 response for a malformed query. An unparsable filter must not be treated as no filter.
 fn unreadable(path: &str) -> Reply {
     let why = "The query is malformed: a percent sign needs two hexadecimal digits, and all must be UTF-8";
     match path.starts_with("/shoal") {
@@ -354,7 +356,7 @@ fn not_found(path: &str) -> Reply {
             let error = format!("no route matches {path}");
             reply::coded(reply::ErrorCode::NoRoute, status, error, "", "")
         }
-        // Source: Marathon, whose clients read each answer as JSON.
+        // Source: Marathon, whose clients parse every response as JSON.
         Some("v2") => reply::json(status, &json!({ "message": "URI not found" })),
         Some(_) | None => reply::text(status, "404 Not Found."),
     }

@@ -1,6 +1,6 @@
-//! How the node was started, by the names that Mesos has for it: `/flags` and GET_FLAGS.
+//! The node's startup settings under their Mesos names, for `/flags` and GET_FLAGS.
 //!
-//! Only what is true of this node is told; a flag of Mesos that has no counterpart here is left out.
+//! Mesos flags that have no equivalent in Shoal are omitted.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use shoal_config::node::{Listen, NodeConfig};
 use shoal_mesos::codec::Codec;
 use shoal_serve_core::facts::Facts;
 
-/// Of a node with this configuration, whose tasks are held so.
+/// Collects the settings of a node with this configuration and task isolation.
 pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
     let no = || "false".to_owned();
     let asks = |realm| {
@@ -110,7 +110,7 @@ pub fn log_dir(config: &NodeConfig) -> PathBuf {
     std::path::absolute(&directory).unwrap_or(directory)
 }
 
-/// How tasks are isolated, in the words of Mesos.
+/// Describes the task isolation as Mesos flags.
 fn isolators(isolation: &Isolation) -> [(&'static str, String); 3] {
     let all = isolation.isolators();
     let with_quota = all.contains(&Isolator::Quota);
@@ -129,7 +129,7 @@ fn isolators(isolation: &Isolation) -> [(&'static str, String); 3] {
     ]
 }
 
-/// What both have.
+/// The flags that masters and agents share.
 fn common(listen: &Listen, work: &Path) -> Vec<(&'static str, String)> {
     vec![
         ("hostname", listen.advertise.host.to_string()),
@@ -139,7 +139,7 @@ fn common(listen: &Listen, work: &Path) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// As `--attributes` takes them.
+/// Formats attributes in the syntax of `--attributes`.
 fn attributes(list: &[Attribute]) -> String {
     let texts = list.iter().filter_map(|attribute| {
         let value = match &attribute.value {

@@ -177,7 +177,7 @@ pub fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
     server::bind(address).map_err(|error| cannot_listen(flag, address, &error))
 }
 
-/// The failure of a listener, with what to do.
+/// The error for a port that cannot be bound, with a hint.
 pub fn cannot_listen(flag: &str, address: SocketAddr, error: &io::Error) -> Failure {
     let hint = match error.kind() {
         io::ErrorKind::AddrNotAvailable => format!(

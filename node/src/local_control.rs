@@ -45,7 +45,8 @@ pub fn start(
     let Some(window) = api.agent.get().filter(|it| it.info.site().is_some()) else {
         return;
     };
-    // The node's own door would lead to the master, whose log `shoal audit` reads anyway.
+    // On a master, the node's own listener would route to the master's log, which `shoal audit`
+    // reads anyway.
     let door = if config.roles.master {
         Door::Agent
     } else {

@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-/// A master allocates on one thread what other threads free, thousands of times a second: with the
-/// system's allocator a quarter of its time goes there. The price is two to four MiB per process.
-/// Its features keep it small: without `no_thp` each heap is rounded up to huge pages, and version 3
-/// takes two MiB more for a master.
+/// A master allocates on one thread and frees on others, thousands of times a second. With the
+/// system allocator, that takes a quarter of its time. mimalloc costs two to four MiB per process.
+/// The chosen features keep that low: without `no_thp` each heap is rounded up to huge pages, and
+/// version 3 needs two MiB more on a master.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,5 @@
-//! One node from start to end: opens everything, wires it, and takes it down in order.
+//! The lifecycle of a node: opens its resources, wires its components, and shuts them down in
+//! order.
 
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
@@ -50,10 +51,11 @@ use crate::standing::gossip_over;
 use crate::{duplicate, facts, limits, publish, security, uplink};
 
 /// Runs a node until `stop` is set. A keeper that it starts gets `lifeline` as standard input.
-/// `reload` gets the gossip and the event handlers, and changes what it may until the node ends.
+/// `reload` receives the gossip and the event handlers, and applies configuration changes until the
+/// node stops.
 ///
 /// # Errors
-/// What keeps it from running.
+/// The node cannot start, or it failed.
 pub async fn run(
     mut config: NodeConfig,
     lifeline: Option<OwnedFd>,
@@ -93,14 +95,14 @@ pub async fn run(
     outcome
 }
 
-/// The gossip of a node that opens.
+/// The gossip components of a starting node.
 struct Started {
     gossip: Gossip,
     changes: mpsc::Receiver<gossip::Change>,
     keys: Arc<Keys>,
 }
 
-/// Starts the gossip, and what answers for its keys.
+/// Starts the gossip and its keyring.
 fn start_gossip(
     socket: gossip::Socket,
     mut told: GossipConfig,
@@ -132,7 +134,7 @@ fn start_handlers(config: &NodeConfig, gossip: &Gossip) -> Handlers {
     handlers::start(gossip.clone(), config.event_handlers.clone(), dialect)
 }
 
-/// An API that knows everything but this node's master and agent, which have not started.
+/// Creates the API state, without this node's master and agent, which have not started yet.
 fn new_api(
     config: &NodeConfig,
     isolation: &Isolation,
@@ -181,16 +183,16 @@ struct Node {
     changes: Option<mpsc::Receiver<gossip::Change>>,
     peer: Option<TcpListener>,
     zookeeper: Option<shoal_serve_kv::zookeeper::Port>,
-    /// Somebody wants the node to leave.
+    /// Set when the node is asked to leave the cluster.
     leaving: Stop,
-    /// Ends the listeners, after everything else.
+    /// Stops the listeners, after everything else.
     listeners: Stopper,
-    /// Keeps on disk what is known of the gossip, and its end.
-    /// What it knew of the gossip when it started.
+    /// The gossip state that was on disk when the node started.
     memory: Memory,
-    /// Keeps what it knows of the gossip, once it is not refused.
+    /// The task that persists the gossip state. It starts once the node has passed its startup
+    /// checks.
     remembering: Option<(Stopper, JoinHandle<()>)>,
-    /// Ends the agent.
+    /// The agent runtime, and the handle that stops it.
     agent: Option<(AgentRuntime, Stopper)>,
 }
 
@@ -266,7 +268,7 @@ impl Node {
         Ok((node, handlers))
     }
 
-    /// Runs agent and master until the end is wanted, or one of them cannot go on.
+    /// Runs the agent and the master until the node is stopped or one of them fails.
     async fn live(&mut self, lifeline: Option<OwnedFd>, mut stop: Stop) -> Result<(), Failure> {
         let mut leaving = self.leaving.clone();
         tokio::select! {
@@ -322,7 +324,7 @@ impl Node {
         let evicted = security::leave_if_evicted(local.as_ref(), &data, &mut agent, &mut stop);
         let outcome = evicted.await.map_or(outcome, Err);
         shoal_serve_core::usage::close(&api.usage).await;
-        // The agent first, so that the master here still hears that it will be back.
+        // Stop the agent first, so that the local master still learns that the agent will return.
         if let Some((agent, stopper)) = &mut agent {
             stopper.stop();
             let ended = tokio::time::timeout(limits::NODE_END, agent.ended()).await;
@@ -337,8 +339,8 @@ impl Node {
         }
     }
 
-    /// Keeps what is known of the gossip from here on. A start that is refused has met members of another
-    /// cluster, whom the next one must not join.
+    /// Starts to persist the gossip state. This must follow the startup checks: a rejected start
+    /// has seen members of another cluster, which the next start must not join.
     fn remember(&mut self) {
         let (stopper, stopped) = stop::pair();
         let (gossip, folder) = (self.gossip.clone(), self.config.data.clone());
@@ -346,7 +348,7 @@ impl Node {
         self.remembering = Some((stopper, tokio::spawn(remembering)));
     }
 
-    /// Finds or founds the cluster, then runs the master until the end is wanted.
+    /// Joins or bootstraps the cluster, then runs the master until the node is stopped.
     async fn live_as_master(
         &mut self,
         peer: TcpListener,
@@ -354,7 +356,7 @@ impl Node {
         mut stop: Stop,
     ) -> Result<(), Failure> {
         let (accepted, mut connections) = mpsc::channel(limits::PEER_HANDSHAKES);
-        // Ends with this master: dropping its other half says so.
+        // The listener stops with this master, when `_listening` is dropped.
         let (_listening, listen) = stop::pair();
         let (me, policy) = (self.me.clone(), self.api.policy.clone());
         let relay = Some(uplink::relay(&self.config, &self.api));
@@ -371,7 +373,7 @@ impl Node {
             () = stop.wanted() => return Ok(()),
         };
         let cluster = found.cluster;
-        // Set once; a second value would be another cluster's, which the data refuses.
+        // Set only once. The data directory rejects another cluster's id.
         let _known = self.me.cluster.set(cluster);
         let (security, for_security) = mpsc::channel(limits::PEER_HANDSHAKES);
         let (ingress, for_ingress) = mpsc::channel(shoal_routes::limits::ROUTES_ARRIVALS);
@@ -458,8 +460,8 @@ impl Node {
         ));
     }
 
-    /// Refuses to run on data of one cluster among members of another. A node that joins others looks
-    /// around first, unless it sees its own cluster at once.
+    /// Fails if the data belongs to one cluster and the members to another. A node with seeds waits
+    /// briefly for members, unless it sees its own cluster at once.
     async fn refuse_strangers(&self) -> Result<(), Failure> {
         let Some(own) = self.data.identity().cluster.filter(|_| self.config.joins()) else {
             return Ok(());
@@ -615,8 +617,9 @@ impl Node {
     }
 }
 
-/// Waits for the end of the agent; for ever without one. An agent that the cluster does not take leaves the
-/// master beside it alone: the cluster may need that one to take it again.
+/// Waits until the agent stops. Never returns on a node without an agent. If the cluster rejects
+/// the agent, a master on the same node keeps running, because the cluster may need it to readmit
+/// the agent.
 async fn ended(
     agent: &mut Option<(AgentRuntime, Stopper)>,
     beside_master: Option<&std::path::Path>,
@@ -640,7 +643,7 @@ async fn ended(
     result
 }
 
-/// What to do with an agent that is gone.
+/// The hint for an agent that was marked gone.
 pub const GONE: &str = "to reuse the machine as a new agent, move the directory `agent` out of its data directory and restart the node";
 
 fn seeded_rng() -> Result<Prng, Failure> {
@@ -745,7 +748,7 @@ fn policy(config: &NodeConfig) -> Policy {
     }
 }
 
-/// Keeps the board's list of members equal to the gossip's.
+/// Keeps the status cache's member list in sync with the gossip.
 async fn show_members(mut members: watch::Receiver<Arc<[Member]>>, api: Arc<Api>) {
     loop {
         let list = Arc::clone(&members.borrow_and_update());
@@ -756,7 +759,7 @@ async fn show_members(mut members: watch::Receiver<Arc<[Member]>>, api: Arc<Api>
     }
 }
 
-/// A node without a master has no use for single changes.
+/// Discards member changes, which only a master uses.
 async fn drain(mut changes: mpsc::Receiver<gossip::Change>) {
     while changes.recv().await.is_some() {}
 }

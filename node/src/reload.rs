@@ -1,7 +1,7 @@
-//! The configuration is read again while the node runs, on HUP.
+//! Reloads the configuration of a running node on SIGHUP.
 //!
-//! What lives here decides what may change and says what happened. All or nothing: one wrong value
-//! anywhere, and the node goes on as it was.
+//! This module decides which keys may change, and logs the result. A reload is atomic: if any value
+//! is invalid, the node keeps its current settings.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_http::server::CertificateCell;
 use tokio::signal::unix::Signal;
 
-/// What a running node was told, and by whom it may be told again.
+/// The settings of a running node, and the flags from which they are reloaded.
 #[derive(Debug)]
 pub struct Reloader {
     flags: NodeFlags,
-    /// What holds: as at the start, but for the keys that a running node takes.
+    /// The effective settings: those from startup, with the reloadable keys updated.
     current: Settings,
     log: Log,
     https: CertificateCell,
@@ -35,23 +35,23 @@ pub struct Reloader {
     waiting: Gauge,
 }
 
-/// What another reading would change.
+/// The changes that a reload would make.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Change {
-    /// Addresses to join through that were not there before.
+    /// The new seed addresses.
     join: Vec<HostPort>,
-    /// The event handlers, if they are others.
+    /// The event handlers, if they changed.
     handlers: Option<Vec<HandlerSpec>>,
-    /// The tags, if they are others.
+    /// The tags, if they changed.
     tags: Option<GivenTags>,
-    /// Whether the log's filter is another one.
+    /// Whether the log filter changed.
     log: bool,
-    /// Keys that have another value, which waits for a restart.
+    /// The changed keys that take effect only after a restart.
     waiting: Vec<&'static str>,
 }
 
 impl Reloader {
-    /// For a node that was started with these flags and got these settings.
+    /// Creates a reloader for a node that started with these flags and settings.
     pub fn new(flags: NodeFlags, current: Settings, log: Log, https: CertificateCell) -> Reloader {
         Reloader {
             flags,
@@ -64,7 +64,7 @@ impl Reloader {
         }
     }
 
-    /// Reads again at every signal; ends with the gossip.
+    /// Reloads on every signal, until the gossip stops.
     pub async fn serve(
         mut self,
         mut hang_up: Signal,
@@ -73,7 +73,8 @@ impl Reloader {
         keys: Arc<Keys>,
     ) {
         while hang_up.recv().await.is_some() {
-            // The file may be on a slow disk, or worse a pipe: nobody else waits for it.
+            // The file may be on a slow disk or be a pipe, so reading it must not block other
+            // tasks.
             let flags = self.flags.clone();
             let loading = tokio::task::spawn_blocking(move || load(&flags));
             match loading.await.expect("reading a file does not panic") {
@@ -112,9 +113,9 @@ impl Reloader {
         }
     }
 
-    /// Looks at what can still be refused: tags have to fit beside the node's own, and keys, which are
-    /// taken at once, come from files. Those are read even if they are the same ones: what they hold may
-    /// be something else.
+    /// Performs the steps that can still fail. The tags must fit alongside the node's own. Keys and
+    /// the certificate are read from files and applied at once. The files are read even if their
+    /// paths are unchanged, because their contents may differ.
     async fn admit(
         &self,
         new: &Settings,
@@ -155,7 +156,7 @@ impl Reloader {
         );
     }
 
-    /// Takes what a running node takes, and says what changed.
+    /// Applies the reloadable keys, and returns the changes.
     fn take(&mut self, new: Settings) -> Change {
         let change = difference(&self.current, &new);
         if change.log {

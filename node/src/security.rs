@@ -110,7 +110,8 @@ pub fn gossip_keys(config: &NodeConfig, trust: Option<&TrustStore>) -> Result<Fo
     find_managed(&config.data, &config.keys, managed.unwrap_or_default())
 }
 
-/// Starts what keeps the node's certificate, bundle and gossip keys current, if it uses TLS.
+/// Starts the task that keeps the node's certificate, bundle and gossip keys current, if it uses
+/// TLS.
 pub fn start_sync(
     config: &NodeConfig,
     me: &Identity,

@@ -1,4 +1,4 @@
-//! Decides when a node must stop because of its standing in the gossip.
+//! Decides when a node must stop because of its membership state in the gossip.
 
 use shoal_gossip_shell::gossip::{End, GossipState};
 use shoal_host::failure::{Exit, Failure};
@@ -6,8 +6,9 @@ use tokio::sync::watch;
 
 use crate::limits;
 
-/// Waits until this node may not gossip any more. A member that runs tasks, or may be a voter, does not end for
-/// a name that another has, too, nor does one that was a member in an earlier life: it says so from time to time.
+/// Waits until this node must leave the gossip. A name conflict does not stop a node that runs
+/// tasks or may be a voter, if it has joined or was a member before its restart. Such a node logs
+/// the conflict periodically.
 pub async fn gossip_over(
     mut standing: watch::Receiver<GossipState>,
     is_needed: bool,

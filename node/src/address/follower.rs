@@ -10,11 +10,11 @@ use crate::limits::ADDRESS_GRACE;
 /// What the node does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It has its address.
+    /// The node still has its address.
     Stay,
-    /// It keeps its sockets, which work again if the address returns.
+    /// The address is gone. The node keeps its sockets, which work again if the address returns.
     Wait,
-    /// It restarts at this address.
+    /// The node restarts at this address.
     Move(IpAddr),
 }
 
@@ -25,12 +25,12 @@ pub struct Follower {
     current: IpAddr,
     /// The interface's addresses when it last had `current`.
     known: Vec<IpAddr>,
-    /// Since when only another address has been available.
+    /// The time since which only a different address has been available.
     replaced: Option<Instant>,
 }
 
 impl Follower {
-    /// For a node that runs at `current`.
+    /// Creates a follower for a node that runs at `current`.
     pub fn new(current: IpAddr) -> Follower {
         Follower {
             current,
@@ -39,7 +39,7 @@ impl Follower {
         }
     }
 
-    /// Takes the addresses that match `bind` now.
+    /// Decides the next step from the addresses that currently match `bind`.
     pub fn step(&mut self, now: Instant, found: Matches) -> Step {
         if found.preferred.contains(&self.current) {
             (self.known, self.replaced) = (found.all, None);

@@ -59,7 +59,8 @@ fn expects_ipv4(loaded: &Loaded) -> bool {
         && last().is_some_and(|it| it.is_ipv4())
 }
 
-/// Returns once the node should restart, because `bind` stands for another address than the one in use.
+/// Returns once the node should restart, because `bind` resolves to a different address than the
+/// one in use.
 pub async fn changed(flags: &NodeFlags, used: Option<(Bind, IpAddr)>) {
     let Some((bind, from)) = used.filter(|(_, address)| !address.is_loopback()) else {
         return std::future::pending().await;

@@ -32,7 +32,7 @@ pub enum ClusterCommand {
     Restore(RestoreFlags),
     /// Create an admin token with the cluster key, and write it to admin.toml. Run it as root on a master.
     AdminToken(shoal_setup::admin_token::AdminTokenFlags),
-    /// Those that only call the API.
+    /// The subcommands that only call the API.
     #[command(flatten)]
     Client(ClientCluster),
 }
@@ -40,7 +40,7 @@ pub enum ClusterCommand {
 /// Runs a subcommand.
 ///
 /// # Errors
-/// The subcommand's.
+/// The subcommand failed.
 pub fn run(call: &Invocation, command: &ClusterCommand) -> Result<(), Failure> {
     match command {
         ClusterCommand::Init { setup, remote } if remote.ssh.is_empty() => {

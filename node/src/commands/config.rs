@@ -1,4 +1,5 @@
-//! `shoal config`: checks a file, shows what holds and why, prints the reference.
+//! `shoal config`: validates a file, shows the effective settings and their sources, and prints the
+//! reference.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,10 +18,10 @@ use shoal_config::{Loaded, reference, warnings};
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::warning::Code;
 
-/// Runs it.
+/// Runs a subcommand of `shoal config`.
 ///
 /// # Errors
-/// What is wrong with the configuration.
+/// The configuration is invalid.
 pub fn run(form: OutputForm, command: &ConfigCommand) -> Result<ExitCode, Failure> {
     match command {
         ConfigCommand::Check { file, config } => {
@@ -90,7 +91,7 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
     Ok(code)
 }
 
-/// The file that a node would read, if nobody names one.
+/// The file that a node reads by default.
 fn standard_file() -> Result<PathBuf, Failure> {
     let named = std::env::var_os(layers::FILE_VARIABLE).filter(|name| !name.is_empty());
     let file = named.map_or_else(|| PathBuf::from(DEFAULT_FILE), PathBuf::from);
@@ -114,7 +115,7 @@ fn problem_row(problem: &Problem) -> Value {
     })
 }
 
-/// Which flag, variable or place; nothing for a default.
+/// The flag, environment variable or file position that set a value. It is null for a default.
 fn from(origin: &Origin) -> Value {
     match origin {
         Origin::Default => Value::Null,
@@ -199,7 +200,7 @@ pub struct ShowFlags {
 }
 
 impl ShowFlags {
-    /// The flags of a node that is told the same.
+    /// The equivalent flags of `shoal node`.
     pub fn node(&self) -> NodeFlags {
         let mut node = NodeFlags::clone(&self.node);
         node.config = self.file.clone().or(node.config);

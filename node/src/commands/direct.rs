@@ -1,6 +1,8 @@
-//! Commands that stay, and those that agents start for tasks. They are read by their own flags alone: the
-//! definitions of all commands take a megabyte, which a process that stays would keep, and milliseconds, for which a
-//! task would wait. Words that these flags do not know are left to the whole command line.
+//! A fast path for long-running commands, and for commands that agents start for tasks.
+//!
+//! They are parsed with only their own flag definitions. Building the full command tree takes a
+//! megabyte, which a long-running process would keep, and milliseconds, which would delay a task.
+//! If these flags do not accept the arguments, the full parser handles them.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -14,7 +16,7 @@ use shoal_host::failure::{Exit, Failure};
 use crate::commands::tree::KeeperFlags;
 use crate::dev::flags::DevFlags;
 
-/// Runs the command of this process if it is one of these.
+/// Runs this process's command if it has a fast path.
 pub fn run() -> Option<Result<ExitCode, Failure>> {
     let mut words = std::env::args_os().skip(1);
     let name = words.next()?;
@@ -50,12 +52,12 @@ fn stress(load: &str) -> ExitCode {
     shoal_chaos::stress::work(load)
 }
 
-/// Whether the environment names a credential, which the whole command line reads.
+/// Whether `SHOAL_CREDENTIAL` is set. Only the full parser reads it.
 fn speaks() -> bool {
     std::env::var_os("SHOAL_CREDENTIAL").is_some_and(|file| !file.is_empty())
 }
 
-/// Flags of one command; `None` if anything else stands there.
+/// Parses the flags of one command. Returns `None` if there is any other argument.
 fn read<T: Args>(words: impl Iterator<Item = OsString>) -> Option<T> {
     let command = T::augment_args(Command::new("shoal").no_binary_name(true));
     let matches = command.try_get_matches_from(words).ok()?;

@@ -1,4 +1,4 @@
-//! `shoal doctor`: what is wrong on this node, and what to do.
+//! `shoal doctor`: diagnoses problems on this node and suggests fixes.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use shoal_host::progress::during;
 
 use crate::doctor::{self, Finding, Status};
 
-/// Runs it. The exit code is 1 if something is wrong.
+/// Runs the checks. The exit code is 1 if any check fails.
 ///
 /// # Errors
 /// The global flags are invalid, or standard output is closed.
@@ -48,7 +48,7 @@ pub fn run(target: &Target, form: OutputForm, flags: &NodeFlags) -> Result<ExitC
     })
 }
 
-/// What to do, after the table.
+/// The remedies, which are printed after the table.
 fn advice(findings: &[Finding]) -> String {
     let mut text = String::new();
     for status in [Status::Wrong, Status::Note] {

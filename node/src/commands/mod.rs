@@ -34,7 +34,7 @@ const PROGRAM: Program = Program {
     commit: option_env!("SHOAL_BUILD_COMMIT"),
 };
 
-/// The program. Flags come from the process; the result is its exit code.
+/// Parses the process's arguments, runs the command and returns its exit code.
 pub fn main() -> ExitCode {
     shoal_commands::exit(direct::run().unwrap_or_else(|| {
         crate::upgrade::launcher::command()?;
@@ -50,7 +50,7 @@ pub fn main() -> ExitCode {
     }))
 }
 
-/// Whether a flag stands on the command line, and not in the environment.
+/// Whether a flag was given on the command line, rather than through the environment.
 fn is_named(flag: &str) -> bool {
     let mut words = std::env::args().skip(1);
     words.any(|word| word.split('=').next() == Some(flag))
@@ -130,7 +130,7 @@ fn halt_locally(data: &Path) -> Result<Halted, Failure> {
     })
 }
 
-/// Logs at `level`, unless the variables of a node say otherwise.
+/// Starts logging at `level`, unless `SHOAL_LOG_LEVEL` overrides it. Also reads `SHOAL_LOG_FORMAT`.
 fn log_of_environment(level: &str) -> Result<(), Failure> {
     let said = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     let wrong = |name: &str, why| Failure::new(Exit::Usage, format!("{name}: {why}"), "");

@@ -1,4 +1,4 @@
-//! `shoal node`: one node until a signal, or until the line that its life hangs on is cut.
+//! `shoal node`: runs one node until it receives a signal or its lifeline closes.
 
 use std::io::Read;
 use std::os::fd::{AsFd, OwnedFd};
@@ -23,7 +23,7 @@ use crate::{node, upgrade};
 /// Runs the node.
 ///
 /// # Errors
-/// What keeps it from running.
+/// The node cannot start, or it failed.
 pub fn run(flags: &NodeFlags) -> Result<ExitCode, Failure> {
     let given = Layers::gather(flags, |name| std::env::var_os(name));
     upgrade::launcher::node(&given)?;
@@ -56,7 +56,7 @@ fn run_here(flags: &NodeFlags, given: Layers) -> Result<ExitCode, Failure> {
     }
     match (live(flags, given, log), format) {
         (Err(failure), LogFormat::Json) => {
-            // Standard error holds lines of the log only.
+            // Standard error must contain only log lines.
             tracing::error!(hint = failure.hint, "{}", failure.error);
             Ok(ExitCode::from(failure.exit.code()))
         }
@@ -154,7 +154,8 @@ fn stopped_by(cause: StopSignal) -> End {
     End::Stopped
 }
 
-/// Ends this process at once when standard input does, and gives a copy of it for the keeper.
+/// Exits the process as soon as standard input closes. Returns a duplicate of standard input for
+/// the keeper.
 fn hold_lifeline() -> Result<OwnedFd, Failure> {
     let failed = |error| {
         Failure::new(
@@ -173,7 +174,7 @@ fn hold_lifeline() -> Result<OwnedFd, Failure> {
             let mut input = std::io::stdin().lock();
             let mut ignored = [0_u8; 64];
             while !matches!(input.read(&mut ignored), Ok(0) | Err(_)) {}
-            // Whoever held the other end is gone: nobody waits for a good order any more.
+            // The process that held the other end has exited, so a graceful shutdown is pointless.
             std::process::exit(1);
         })
         .map_err(failed)?;

@@ -19,7 +19,7 @@ pub type Flags = shoal_commands::Flags<Command>;
 /// The commands. Each visible one needs a placeholder in `shoal_commands::standalone`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Those that need no node.
+    /// The commands that need no node.
     #[command(flatten)]
     Client(Box<ClientCommand>),
     /// Run one node of a cluster.

@@ -1,8 +1,8 @@
-//! One node of a development cluster as a child process, with the line that its life hangs on.
+//! Runs a node of a development cluster as a child process that is tied to a lifeline.
 //!
-//! The line is a socket pair: one end here, the other as standard input of the node and of its
-//! keeper. Whatever ends this process, the other end sees the end of file and everything ends; and
-//! once nobody holds the other end any more, this end sees that nobody is left.
+//! The lifeline is a socket pair. This process holds one end, and the other is the standard input
+//! of the node and its keeper. However this process exits, they read end-of-file and exit too.
+//! Conversely, end-of-file on this end means that they have all exited.
 
 use std::fs::OpenOptions;
 use std::io;
@@ -18,22 +18,22 @@ use tokio::process::{Child, Command};
 
 use super::layout;
 
-/// The keys that nodes take from the environment of `shoal dev`, by the start of their names.
+/// The prefixes of the configuration keys that nodes inherit from the environment of `shoal dev`.
 const INHERITED: [&str; 4] = ["log_", "kv_", "raft_", "zookeeper_"];
 
-/// The two ends of the line.
+/// Both ends of the lifeline.
 #[derive(Debug)]
 pub struct Lifeline {
     here: UnixStream,
-    /// Kept for the next life of the node; gone once the cluster ends.
+    /// The far end, kept for restarts of the node. It is dropped when the cluster stops.
     there: Option<UnixStream>,
 }
 
 impl Lifeline {
-    /// A new line.
+    /// Creates a lifeline.
     ///
     /// # Errors
-    /// The kernel has no socket left.
+    /// The socket pair cannot be created.
     pub fn new() -> io::Result<Lifeline> {
         let (here, there) = UnixStream::pair()?;
         Ok(Lifeline {
@@ -42,10 +42,10 @@ impl Lifeline {
         })
     }
 
-    /// One more copy of the far end, for a process that is to end with this one.
+    /// Duplicates the far end, for a process that must exit with this one.
     ///
     /// # Errors
-    /// The kernel has no descriptor left.
+    /// No file descriptor is free.
     pub fn far_end(&self) -> io::Result<OwnedFd> {
         let there = self
             .there
@@ -54,10 +54,10 @@ impl Lifeline {
         Ok(there.try_clone()?.into())
     }
 
-    /// Ends everything that holds the far end, and waits until nobody does.
+    /// Closes the lifeline, and waits until all processes that hold the far end have exited.
     ///
     /// # Errors
-    /// [`io::ErrorKind::TimedOut`] if somebody still does.
+    /// [`io::ErrorKind::TimedOut`] if a process still holds it after `patience`.
     pub async fn cut(mut self, patience: Duration) -> io::Result<()> {
         self.there = None;
         self.here.shutdown(Shutdown::Write)?;
@@ -83,7 +83,7 @@ impl Lifeline {
     }
 }
 
-/// A node, alive or about to be started again.
+/// A node that is running or about to be restarted.
 #[derive(Debug)]
 pub struct Node {
     settings: Settings,
@@ -93,10 +93,10 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that was not started.
+    /// Creates a node without starting it.
     ///
     /// # Errors
-    /// The kernel has no socket left.
+    /// The lifeline cannot be created.
     pub fn new(settings: Settings) -> io::Result<Node> {
         let name = settings.name.as_ref().expect("a dev node has a name");
         let folder = settings
@@ -111,17 +111,17 @@ impl Node {
         })
     }
 
-    /// What it was planned to be.
+    /// The node's settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Where it writes its log.
+    /// The path of the node's log file.
     pub fn log(&self) -> &PathBuf {
         &self.log
     }
 
-    /// Starts its process and gives its pid.
+    /// Starts the node's process and returns its pid.
     ///
     /// # Errors
     /// The log or the program cannot be opened.
@@ -150,7 +150,7 @@ impl Node {
         Ok(pid)
     }
 
-    /// Waits for its end; for ever if it does not run.
+    /// Waits until the process exits. Never returns if it is not running.
     pub async fn ended(&mut self) -> io::Result<ExitStatus> {
         match &mut self.process {
             Some(process) => {
@@ -162,23 +162,24 @@ impl Node {
         }
     }
 
-    /// Asks it to end in good order.
+    /// Requests a graceful shutdown.
     pub fn terminate(&self) {
         let pid = self.process.as_ref().and_then(Child::id);
         let pid = pid.and_then(|pid| i32::try_from(pid).ok());
         if let Some(pid) = pid.and_then(rustix::process::Pid::from_raw) {
-            // A process that is gone already needs no signal; it stays a zombie until waited for,
-            // so the pid is nobody else's.
+            // A process that has exited needs no signal. It stays a zombie until it is reaped, so
+            // its pid cannot have been reused.
             let _gone = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
             // An injected fault may have paused it.
             let _gone = rustix::process::kill_process(pid, rustix::process::Signal::CONT);
         }
     }
 
-    /// Kills it at once, and waits until its keeper has stopped the tasks. It can then be started again.
+    /// Kills the node at once, and waits until its keeper has stopped the tasks. The node can then
+    /// be started again.
     ///
     /// # Errors
-    /// A process is left over.
+    /// A process is still running.
     pub async fn kill(&mut self, patience: Duration) -> io::Result<()> {
         if let Some(mut process) = self.process.take() {
             process.kill().await?;
@@ -187,10 +188,11 @@ impl Node {
         lifeline.cut(patience).await
     }
 
-    /// Waits for its end, then ends it the hard way, with keeper and tasks.
+    /// Waits for the node to exit, then forcibly stops what remains of it, including its keeper and
+    /// tasks.
     ///
     /// # Errors
-    /// A process is left over.
+    /// A process is still running.
     pub async fn end(mut self, patience: Duration) -> io::Result<()> {
         if let Some(process) = &mut self.process
             && tokio::time::timeout(patience, process.wait())

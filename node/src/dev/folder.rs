@@ -1,4 +1,5 @@
-//! The folder of a development cluster: made, cleaned, and never confused with somebody's own.
+//! Creates and cleans the directory of a development cluster. A marker file protects unrelated
+//! directories.
 
 use std::path::Path;
 use std::{fs, io};
@@ -10,19 +11,19 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_membership::{Key, KeyId, Keyring, limits};
 use shoal_pki::ClusterKey;
 
-/// The file that says that a folder is ours to remove.
+/// The marker file that shows that `shoal dev` owns a directory and may remove it.
 const MARK: &str = "shoal-dev";
-/// The file with the keys that new nodes of the cluster begin with.
+/// The file with the initial gossip keys of new nodes.
 pub const KEY: &str = "gossip-key";
 /// The file with the key that encrypts the cluster's secrets.
 pub const SECRETS_KEY: &str = "secrets-key";
 /// The file with the ids of the nodes that are cut off.
 pub const CUT: &str = "cut";
 
-/// Makes the folder usable; with `clean` set, what an earlier cluster left is removed first.
+/// Prepares the directory. With `clean`, it first removes the data of an earlier cluster.
 ///
 /// # Errors
-/// [`Exit::Failed`] if the folder holds something else, or the disk refuses.
+/// [`Exit::Failed`] if the directory has unrelated contents, or cannot be written.
 pub fn prepare(folder: &Path, clean: Clean) -> Result<(), Failure> {
     let trouble = |what: &str, error: io::Error| {
         Failure::new(
@@ -70,11 +71,11 @@ fn create_searchable(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses to go on in a folder whose cluster has other masters: they would wait for those that are not
-/// started, or found a new cluster beside it. Agents may come and go.
+/// Rejects a directory whose cluster has a different set of masters. They would wait for the
+/// masters that are not started, or bootstrap a second cluster. The number of agents may change.
 ///
 /// # Errors
-/// [`Exit::Usage`] with what is there.
+/// [`Exit::Usage`], which describes the existing cluster.
 pub fn refuse_other_size(folder: &Path, masters: &[&str]) -> Result<(), Failure> {
     let (mut agents, found): (Vec<String>, Vec<String>) = nodes(folder)
         .into_iter()
@@ -102,7 +103,7 @@ pub fn refuse_other_size(folder: &Path, masters: &[&str]) -> Result<(), Failure>
     ))
 }
 
-/// The nodes that have lived in a cluster's folder, by name: agents before masters.
+/// The names of the nodes that have data in a cluster's directory, agents before masters.
 fn nodes(folder: &Path) -> Vec<String> {
     let names = fs::read_dir(folder).into_iter().flatten().flatten();
     let names = names.filter_map(|entry| entry.file_name().into_string().ok());
@@ -112,15 +113,17 @@ fn nodes(folder: &Path) -> Vec<String> {
     nodes
 }
 
-/// Writes the keys that new nodes begin with: those that the cluster's nodes have, a master's first, as they may have
-/// changed since it was written. What else stands there stays, unless one of them was told to forget it. A new cluster
-/// gets a new key.
+/// Writes the initial gossip keys of new nodes. A new cluster gets a new key.
 ///
-/// A node that was left out while the key changed has the old one only. That stands there, too, so that the node takes
-/// the new one beside it.
+/// Keys may have been rotated since the file was written, so the keys of the existing nodes are
+/// listed first, starting with a master's. Other keys in the file stay, unless a node has removed
+/// them.
+///
+/// A node that was down during a rotation has only the old key. The file lists that key too, so
+/// that the node accepts the new key alongside it.
 ///
 /// # Errors
-/// Keys cannot be read, or the disk refuses.
+/// The keys cannot be read or written.
 pub fn keys(folder: &Path) -> Result<(), Failure> {
     let path = folder.join(KEY);
     let written = match path.exists() {
@@ -176,12 +179,12 @@ pub fn secrets_key(folder: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Whether what an earlier cluster left is removed.
+/// Whether to remove the data of an earlier cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clean {
-    /// Removed.
+    /// Remove it.
     Yes,
-    /// Continued.
+    /// Reuse it.
     No,
 }
 

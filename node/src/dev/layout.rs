@@ -1,4 +1,5 @@
-//! Which nodes a development cluster has: names, roles, addresses, folders. Pure; starts nothing.
+//! Computes the nodes of a development cluster: names, roles, addresses and directories. It starts
+//! nothing.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -16,7 +17,8 @@ use shoal_host::roles::NodeRole;
 use super::flags::DevFlags;
 use super::folder;
 
-/// The ports of a cluster whose API is at 5050; all shift by as much as the API's does.
+/// The default ports, with the API at 5050. A different API port shifts all of them by the same
+/// offset.
 const API_PORT: u16 = 5050;
 const GOSSIP_PORT: u16 = 7946;
 const PEER_PORT: u16 = 7947;
@@ -26,7 +28,7 @@ const ZOOKEEPER_PORT: u16 = 2181;
 /// The suffixes of the names of a site's agents.
 const SITE_AGENTS: [char; 3] = ['a', 'b', 'c'];
 
-/// The ports that every node of one cluster uses, each on an address of its own.
+/// The ports that all nodes of a cluster use, each on its own address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ports {
     /// The API.
@@ -44,7 +46,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Derives the others from that of the API.
+    /// Derives the other ports from the API port.
     ///
     /// # Errors
     /// [`Exit::Usage`] if one of them would be out of range.
@@ -78,7 +80,7 @@ impl Ports {
     }
 }
 
-/// The folder that belongs to an API address, unless the user names one.
+/// The data directory: the one that the user names, or else one derived from the API address.
 pub fn data_folder(flags: &DevFlags) -> Result<PathBuf, Failure> {
     let folder = match &flags.data {
         Some(folder) => folder.clone(),
@@ -101,7 +103,8 @@ pub fn data_folder(flags: &DevFlags) -> Result<PathBuf, Failure> {
     })
 }
 
-/// All nodes, masters first. One that is master and agent if there is one of each.
+/// The settings of all nodes, masters first. One master and one agent are combined into a single
+/// node.
 ///
 /// # Errors
 /// [`Exit::Usage`] if the addresses do not suffice or are not on loopback.
@@ -249,7 +252,7 @@ fn joins(seeds: &[HostPort], own: usize) -> Vec<HostPort> {
     others.map(|(_, seed)| seed.clone()).collect()
 }
 
-/// Loopback addresses from the first one on.
+/// Consecutive loopback addresses, starting at `first`.
 fn addresses(first: IpAddr, count: u32) -> Result<Vec<IpAddr>, Failure> {
     let bad = |why: &str| {
         Err(Failure::new(
@@ -274,8 +277,8 @@ fn addresses(first: IpAddr, count: u32) -> Result<Vec<IpAddr>, Failure> {
     Ok(all)
 }
 
-/// The arguments of a `shoal node` process whose life hangs on its standard input. What else stands
-/// in the environment or in a file of this machine is not for it.
+/// The arguments of a `shoal node` process that uses its standard input as a lifeline. The node
+/// ignores this machine's configuration file and other settings in the environment.
 pub fn arguments(node: &Settings) -> Vec<String> {
     let mut list = vec!["node".to_owned(), "--config=".to_owned()];
     list.extend(settings::arguments(node));

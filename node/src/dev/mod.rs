@@ -1,7 +1,7 @@
-//! `shoal dev`: a whole cluster on loopback, which lives as long as this process.
+//! `shoal dev`: runs a whole cluster on loopback for the lifetime of this process.
 //!
-//! One master and at most one agent share this process; more nodes are children. What deliberately
-//! does not live here: anything that only development clusters can do. The nodes are ordinary ones.
+//! One master with at most one agent runs inside this process. In larger clusters the nodes are
+//! child processes. They are ordinary nodes: this module adds no features to them.
 
 mod child;
 mod control;
@@ -43,10 +43,10 @@ use flags::DevFlags;
 use folder::Clean;
 use upgrade::Finalizer;
 
-/// Runs until Ctrl-C or TERM.
+/// Runs the cluster until Ctrl-C or SIGTERM.
 ///
 /// # Errors
-/// What keeps the cluster from starting, or from ending cleanly.
+/// The cluster cannot start, or did not stop cleanly.
 pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
     if let Some(command) = &flags.command {
         return control::run(flags, command).map(|()| ExitCode::SUCCESS);
@@ -61,7 +61,7 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
         refuse_taken_ports(node)?;
     }
     if flags.clean {
-        // Nobody would know of them any more.
+        // Cleaning deletes the only record of these networks.
         leave_networks(&data);
     }
     folder::prepare(&data, if flags.clean { Clean::Yes } else { Clean::No })?;
@@ -82,13 +82,14 @@ pub fn run(flags: &DevFlags) -> Result<ExitCode, Failure> {
         let left = orphans::end().await;
         outcome.and(left.map_err(|error| system("stop the remaining processes", &error)))
     });
-    // A question that still waits for its answer must not hold up the end.
+    // A pending API request must not delay the exit.
     runtime.shutdown_background();
     leave_networks(&data);
     outcome.map(|()| ExitCode::SUCCESS)
 }
 
-/// Removes the networks that tasks had: they have ended with their agents, who would do it otherwise.
+/// Removes the networks of tasks. Agents normally do this, but here they stopped together with
+/// their tasks.
 fn leave_networks(data: &Path) {
     let entries = fs::read_dir(data).into_iter().flatten().flatten();
     let paths = entries.map(|entry| entry.path());
@@ -105,7 +106,7 @@ fn masters(nodes: &[Settings]) -> Vec<&str> {
     names.map(|name| name.as_str()).collect()
 }
 
-/// The signals that end the cluster.
+/// The signals that stop the cluster.
 struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -135,7 +136,7 @@ fn system(what: &str, error: &std::io::Error) -> Failure {
     Failure::new(Exit::Failed, format!("cannot {what}: {error}"), "")
 }
 
-/// A port that somebody listens on would only show as a node that dies again and again.
+/// Fails early if a port is in use. Otherwise the only symptom would be a node in a crash loop.
 fn refuse_taken_ports(node: &Settings) -> Result<(), Failure> {
     for address in [node.http.primary, node.agent_http, node.peer, node.gossip] {
         std::net::TcpListener::bind(address).map_err(|error| {
@@ -149,7 +150,7 @@ fn refuse_taken_ports(node: &Settings) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The line that says where a node is.
+/// Prints the line with a node's addresses.
 fn announce(node: &Settings, pid: u32) -> Result<(), Failure> {
     let roles = NodeRoles::of(&node.roles);
     let name = node.name.as_ref().expect("a dev node has a name");
@@ -167,7 +168,7 @@ fn announce(node: &Settings, pid: u32) -> Result<(), Failure> {
     ))
 }
 
-/// One node in this process.
+/// Runs a single node in this process.
 async fn run_here(
     settings: Settings,
     published: Option<SocketAddr>,
@@ -211,7 +212,7 @@ async fn run_here(
         .map_err(|error| system("stop the tasks", &error))
 }
 
-/// Nodes as children, each started again when it dies.
+/// Runs the nodes as child processes, and restarts any that exits.
 async fn run_children(
     nodes: Vec<Settings>,
     published: Option<SocketAddr>,
@@ -267,7 +268,7 @@ fn start(node: &mut Node) -> Result<(), Failure> {
     announce(node.settings(), pid)
 }
 
-/// Starts a node again after each of its deaths, until the end is wanted; not if its agent is gone for ever.
+/// Restarts a node whenever it exits, until the cluster stops or the node's agent is marked gone.
 async fn keep_alive(mut node: Node, mut end: Stop) -> Result<(), Failure> {
     let switch = Switch::of(&node.settings().data);
     loop {
@@ -314,8 +315,8 @@ async fn keep_alive(mut node: Node, mut end: Stop) -> Result<(), Failure> {
         .map_err(|error| system("stop a node and its tasks", &error))
 }
 
-/// Waits until the node of that data may be started again: a master that halted would only halt again, until
-/// somebody does what it asks for, which is said once.
+/// Waits until the node with this data directory may be restarted. A halted master would halt
+/// again, so this prints the remedy once and waits until the user has applied it.
 async fn rest(data: &Path) {
     let mut told = false;
     loop {
@@ -396,8 +397,9 @@ async fn announce_usable(
     }
 }
 
-/// How many masters vote in a cluster that can run tasks, or what is missing for that. All founders vote from the
-/// start, so fewer than were started means that some were removed.
+/// Returns the number of voters if the cluster can run tasks, or else what it is waiting for. All
+/// initial masters vote from the start, so a lower number than were started means that some were
+/// removed.
 fn usable(client: &Client, agents: usize) -> Result<usize, String> {
     client
         .get("/shoal/v1/leader")

@@ -1,4 +1,4 @@
-//! Processes whose parent ended before them: they become children of this one, and end with it.
+//! Adopts orphaned descendants as a subreaper, and kills them when this process exits.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,14 +10,15 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, WaitOptions};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How often what is left over is looked at. Each look ends one more generation.
+/// The maximum number of scans for remaining children. Each scan kills one more level of the
+/// process tree.
 const LOOKS: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Makes this process the parent of every descendant whose own parent ends.
+/// Makes this process a subreaper: it becomes the parent of every orphaned descendant.
 ///
 /// # Errors
-/// The kernel does not know how.
+/// The kernel does not support subreapers.
 pub fn adopt() -> io::Result<()> {
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
     Ok(())
@@ -29,7 +30,7 @@ static NODES: Mutex<BTreeMap<PathBuf, u32>> = Mutex::new(BTreeMap::new());
 /// Starts the process of a node, which [`reap`] then leaves alone.
 ///
 /// # Errors
-/// That of `start`.
+/// `start` failed.
 pub fn exempt(data: PathBuf, start: impl FnOnce() -> io::Result<u32>) -> io::Result<u32> {
     let mut nodes = NODES.lock().unwrap_or_else(PoisonError::into_inner);
     let pid = start()?;
@@ -60,11 +61,11 @@ pub async fn reap() {
     }
 }
 
-/// Ends all children that are left and takes in their exit codes. Only once nobody else in this
-/// process waits for a child.
+/// Kills and reaps all remaining children. Call it only when no other code in this process waits
+/// for a child.
 ///
 /// # Errors
-/// [`io::ErrorKind::TimedOut`] if some do not end.
+/// [`io::ErrorKind::TimedOut`] if some do not exit.
 pub async fn end() -> io::Result<()> {
     for _ in 0..LOOKS {
         loop {
@@ -76,7 +77,7 @@ pub async fn end() -> io::Result<()> {
             }
         }
         for pid in children()? {
-            // One that is gone meanwhile stays a zombie until the next look.
+            // A child that has just exited stays a zombie until the next scan.
             let _gone = rustix::process::kill_process(pid, Signal::KILL);
         }
         tokio::time::sleep(PAUSE).await;
@@ -87,7 +88,7 @@ pub async fn end() -> io::Result<()> {
 fn children() -> io::Result<Vec<Pid>> {
     let mut pids = Vec::new();
     for thread in fs::read_dir("/proc/self/task")? {
-        // A thread may end between the two readings.
+        // A thread may exit between the two reads.
         let Ok(text) = fs::read_to_string(thread?.path().join("children")) else {
             continue;
         };

@@ -1,4 +1,4 @@
-//! Control groups: which versions, which controllers, and whether this process may make groups.
+//! Checks cgroups: the version, the controllers, and whether this process may create groups.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +10,10 @@ use shoal_host::cgroups::{DISKS, Sharing, controllers, hierarchies};
 use super::data::Running;
 use super::{Finding, note, ok, some};
 
-/// What an agent wants to limit tasks by.
+/// The controllers that an agent uses to limit tasks.
 const WANTED: [&str; 3] = ["cpu", "memory", "pids"];
 
-/// Looks at the groups of the running node, or of this process.
+/// Checks the cgroups of the running node, or else of this process.
 pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
     let of = running.map_or_else(|| "self".to_owned(), |running| running.pid.to_string());
     let read = |name: &str| fs::read_to_string(format!("/proc/{of}/{name}")).unwrap_or_default();

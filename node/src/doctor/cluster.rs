@@ -1,4 +1,4 @@
-//! The cluster around the node: its API, the members, their clocks, the quorum.
+//! Checks the node's cluster: the API, the members, their clocks and the quorum.
 
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
@@ -22,7 +22,7 @@ use super::data::Running;
 use super::{Finding, note, ok, some, wrong};
 use crate::limits::{DOCTOR_ANSWER, DOCTOR_CLOCK_SECONDS, DOCTOR_CLOCKS};
 
-/// Asks the node itself if it runs, and otherwise the first of the others that answers.
+/// Queries this node if it is running, and otherwise the first other node that responds.
 pub fn look(
     config: &NodeConfig,
     running: Option<Running>,
@@ -115,7 +115,7 @@ fn unanswered(client: &Client, running: Option<Running>, failures: Vec<Failure>)
     }
 }
 
-/// A member as the API tells of it.
+/// A member as the API reports it.
 #[derive(Clone, Debug)]
 struct Member {
     name: String,
@@ -153,7 +153,8 @@ impl Member {
     }
 }
 
-/// Who keeps the running node out by having its name. The node does not see it among its members.
+/// The member whose name conflict keeps the running node out of the cluster. It is not in the
+/// node's member list.
 fn name_taken_by(client: &Client) -> Option<String> {
     let document = client.get("/shoal/v1/members/self").ok()?;
     read::<LocalMember>(&document).ok()?.name_taken_by
@@ -214,8 +215,8 @@ fn gossip(
     });
 }
 
-/// Whether the others' gossip is reached by TCP, which joins, synchronises and probes where UDP does
-/// not get through.
+/// Checks that the other members' gossip ports are reachable over TCP. Gossip uses TCP to join, to
+/// synchronize, and to probe when UDP is blocked.
 fn streams(id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
     let others = members
         .iter()
@@ -333,7 +334,8 @@ fn quorum(
     });
 }
 
-/// That the node's data are of another cluster than the masters that it sees: they never let it in.
+/// Reports a node whose data belongs to a different cluster than the masters. They will never admit
+/// it.
 fn stranger(own: Option<ClusterId>, theirs: Option<&str>) -> Option<Finding> {
     let (own, theirs) = (own?.to_string(), theirs?);
     (own != theirs).then(|| {
@@ -346,7 +348,7 @@ fn stranger(own: Option<ClusterId>, theirs: Option<&str>) -> Option<Finding> {
     })
 }
 
-/// Compares clocks: what another one shows, less what this one shows in the middle of the question.
+/// Measures clock skew: another node's time minus the local time at the midpoint of the request.
 fn clocks(client: &Client, id: Option<&str>, members: &[Member], findings: &mut Vec<Finding>) {
     let others = members
         .iter()
@@ -397,7 +399,7 @@ fn clocks(client: &Client, id: Option<&str>, members: &[Member], findings: &mut 
 #[derive(Clone, Copy, Debug)]
 struct Offset {
     seconds: f64,
-    /// Half of the time that the question took.
+    /// The uncertainty: half of the request's round-trip time.
     doubt: f64,
 }
 
@@ -414,7 +416,7 @@ fn offset(client: &Client, http: &HostPort) -> Option<Offset> {
     };
     let before = now();
     let client = client.sibling(http.clone(), DOCTOR_ANSWER);
-    // The status keeps the answer short.
+    // The status filter keeps the response short.
     let answer = client.get("/shoal/v1/members?status=leaving").ok()?;
     let after = now();
     Some(Offset {

@@ -1,4 +1,5 @@
-//! The data directory: whose it is, who uses it, whether a node could start on it.
+//! Checks the data directory: its owner, the process that uses it, and whether a node could start
+//! on it.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -10,14 +11,14 @@ use shoal_disk::DataDirectory;
 
 use super::{Finding, note, ok, some, wrong};
 
-/// The process of the node that runs on this directory, if one does.
+/// The node process that is running on this directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Running {
     /// Its process id.
     pub pid: u32,
 }
 
-/// Looks at the directory; says which process has it.
+/// Checks the directory, and returns the process that has locked it.
 pub fn look(folder: &Path, findings: &mut Vec<Finding>) -> Option<Running> {
     let shown = folder.display();
     let Ok(about) = fs::metadata(folder) else {
@@ -73,7 +74,7 @@ pub fn sandbox_access(data: &Path) -> Option<Finding> {
     ))
 }
 
-/// A directory that is not there is made at the first start, if that is allowed.
+/// Checks a missing directory. The node creates it on its first start, if permissions allow.
 fn missing(folder: &Path) -> Finding {
     let above = folder.ancestors().skip(1).find(|above| above.exists());
     let above = above.unwrap_or(Path::new("/"));
@@ -130,8 +131,8 @@ fn owner(
     }
 }
 
-/// What takes no new files of that user, which is the node's. The kernel tells it of this process only, and of
-/// root, who may do what the node may.
+/// Reports directories in which the node's `user` cannot create files. `access` checks only the
+/// current process, so this runs only as that user or as root, which may do whatever the node may.
 fn closed(folder: &Path, user: u32) -> Option<Finding> {
     let own = rustix::process::getuid().as_raw();
     if own != 0 && own != user {
@@ -161,8 +162,8 @@ fn closed(folder: &Path, user: u32) -> Option<Finding> {
     })
 }
 
-/// Which process has the directory's lock, as the kernel lists it. Taking the lock to see would keep
-/// a node that starts just then from starting.
+/// The process that holds the directory's lock, according to the kernel's list. Probing by taking
+/// the lock could block a node that starts at the same moment.
 fn holder(folder: &Path) -> Option<u32> {
     let about = fs::metadata(DataDirectory::lock_of(folder)).ok()?;
     let (major, minor) = (
@@ -183,7 +184,7 @@ fn find_lock(list: &str, file: &str) -> Option<u32> {
     })
 }
 
-/// The name of a process' program, in brackets.
+/// The name of a process's program, in brackets.
 pub fn program(pid: u32) -> String {
     let name = fs::read_to_string(format!("/proc/{pid}/comm"));
     name.map_or_else(|_| String::new(), |name| format!(" ({})", name.trim()))

@@ -1,4 +1,4 @@
-//! The disk under the data: room, kind, and how long a sync takes.
+//! Checks the data disk: free space, file system type and sync latency.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,16 +14,16 @@ use shoal_host::mounts::{self, FileSystem};
 use super::{Finding, note, ok, wrong};
 use crate::limits::{DOCTOR_ROOM_BYTES, DOCTOR_SYNC_BAD, DOCTOR_SYNC_SLOW};
 
-/// How often a sync is timed.
+/// The number of timed syncs.
 const ROUNDS: usize = 16;
-/// What is written each time.
+/// The data that is written before each sync.
 const PIECE: [u8; 4096] = [0; 4096];
-/// What to do about a full disk.
+/// The remedy for a full disk.
 const FULL: &str = "free disk space: a node on a full disk takes no new work";
-/// Share of room or of files, in percent, below which a disk counts as full.
+/// The percentage of free space or free inodes below which a disk counts as full.
 const SHARE: u64 = 5;
 
-/// Looks at the disk that holds the folder, or that will hold it.
+/// Checks the disk that holds the directory, or that will hold it.
 pub fn look(folder: &Path, findings: &mut Vec<Finding>) {
     let there = folder.ancestors().find(|folder| folder.is_dir());
     let there = there.unwrap_or(Path::new("/"));
@@ -63,7 +63,7 @@ fn room(folder: &Path) -> Vec<Finding> {
     found
 }
 
-/// The kind of the file system, as the table of mounts has it.
+/// Checks the file system type in the mount table.
 fn kind(folder: &Path) -> Finding {
     let folder = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
     let Some((place, FileSystem { kind, is_network })) = mount_of(mounts::current(), &folder)
@@ -91,7 +91,8 @@ fn kind(folder: &Path) -> Finding {
     }
 }
 
-/// The mount that holds a folder: of those whose place is above it, the deepest and latest.
+/// The mount that contains a directory: the deepest mount point above it, and of equal ones the
+/// latest.
 fn mount_of(mounts: BTreeMap<String, FileSystem>, folder: &Path) -> Option<(String, FileSystem)> {
     mounts
         .into_iter()
@@ -128,11 +129,11 @@ fn sync(folder: &Path) -> Finding {
     }
 }
 
-/// Nothing could be written to see how long it takes.
+/// The finding when the test file for the sync latency cannot be written.
 fn unmeasured(folder: &Path, error: &io::Error) -> Finding {
     let why = format!("not measured in {}: {error}", folder.display());
     if is_full(error) {
-        // A quota may be used up on a disk that has room.
+        // A quota can be exhausted on a disk with free space.
         return wrong("disk sync", why, FULL);
     }
     let refused = error.kind() == io::ErrorKind::PermissionDenied;
@@ -143,7 +144,7 @@ fn unmeasured(folder: &Path, error: &io::Error) -> Finding {
     note("disk sync", why, remedy)
 }
 
-/// Writes and syncs a file that has no name and is gone when this returns.
+/// Times writes and syncs of an unnamed temporary file, which disappears on return.
 fn time_syncs(folder: &Path) -> io::Result<Vec<Duration>> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(folder, flags, Mode::RUSR | Mode::WUSR)?);
@@ -196,7 +197,7 @@ mod tests {
     #[test]
     fn timing_leaves_nothing_behind() {
         let folder = tempfile::tempdir().unwrap();
-        // A file system without nameless files is a reason, not a failure.
+        // Some file systems do not support unnamed files. That is no test failure.
         if let Ok(times) = time_syncs(folder.path()) {
             assert_eq!(times.len(), ROUNDS);
         }

@@ -1,4 +1,4 @@
-//! The kernel: what it has of what an agent needs, and of what it will want to isolate tasks.
+//! Checks the kernel features that an agent needs, and those that it uses to isolate tasks.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ const NAMESPACES: [&str; 6] = ["mnt", "pid", "net", "ipc", "uts", "user"];
 /// The oldest supported kernel.
 const OLDEST: (u32, u32) = (5, 4);
 
-/// Looks at the kernel.
+/// Checks the kernel.
 pub fn look(findings: &mut Vec<Finding>) {
     let release = rustix::system::uname()
         .release()
@@ -143,7 +143,8 @@ fn namespaces() -> Finding {
     }
 }
 
-/// The list of active modules says it for sure, where it is mounted; a symbol says what is built in.
+/// Checks for Landlock. The list of active security modules is conclusive, but needs securityfs.
+/// Without it, a kernel symbol shows only that Landlock is built in.
 fn landlock() -> Finding {
     if let Ok(active) = fs::read_to_string("/sys/kernel/security/lsm") {
         let there = active.trim().split(',').any(|name| name == "landlock");

@@ -1,4 +1,4 @@
-//! The gossip's keys: whether there are any, and whether they are secret.
+//! Checks that gossip keys exist and are private.
 
 use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::keyring::{FILE, file};
@@ -7,7 +7,7 @@ use shoal_membership::Policy;
 use super::{Finding, note, ok, wrong};
 use crate::security;
 
-/// Looks at where the node's keys come from.
+/// Checks the sources of the node's keys.
 pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
     const CHECK: &str = "gossip key";
     let Ok(trust) = security::open(config) else {

@@ -1,7 +1,7 @@
-//! What is wrong on this node: one look at everything that a node needs, each with what to do.
+//! Checks everything that a node needs, and suggests a remedy for each problem.
 //!
-//! What lives here only reads. It opens no lock, writes no file that has a name, binds a port only
-//! where nobody listens and lets go of it at once. What deliberately does not: any repair.
+//! The checks are read-only and repair nothing. They take no lock and write no named file. They
+//! bind only free ports, and release them at once.
 
 mod certificate;
 mod cgroups;
@@ -28,19 +28,19 @@ use shoal_config::settings::layers;
 use shoal_config::{check, warnings};
 use shoal_host::failure::Failure;
 
-/// How one thing is.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// Worth knowing; nobody has to act.
+    /// Informational: no action is needed.
     Note,
-    /// Somebody has to act.
+    /// The operator must act.
     Wrong,
 }
 
 impl Status {
-    /// The word for it.
+    /// The name of the status in the output.
     pub fn as_str(self) -> &'static str {
         match self {
             Status::Ok => "ok",
@@ -50,16 +50,16 @@ impl Status {
     }
 }
 
-/// What was found about one thing.
+/// The outcome of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What was looked at: a word, and a second one where there are several of a kind.
+    /// The name of the check. A second word distinguishes checks of the same kind.
     pub check: String,
-    /// How it is.
+    /// Whether the check passed.
     pub status: Status,
-    /// What was found.
+    /// What the check found.
     pub found: String,
-    /// What to do; empty if there is nothing to do.
+    /// The suggested fix. It is empty if no action is needed.
     pub remedy: String,
 }
 
@@ -90,7 +90,7 @@ fn wrong(check: impl Into<String>, found: impl Into<String>, remedy: impl Into<S
     }
 }
 
-/// Looks at everything. `target` selects the masters to ask if the node does not run.
+/// Runs all checks. `target` selects the masters to query if the node is not running.
 ///
 /// # Errors
 /// An address, the context or the token is invalid.
@@ -134,7 +134,7 @@ fn own_cluster(target: &Target, config: &NodeConfig, file: Option<&Path>) -> Tar
     target
 }
 
-/// A key and where it makes the node listen.
+/// A configuration key and its listen address.
 type Listener = (&'static str, std::net::SocketAddr);
 
 fn configuration(
@@ -189,7 +189,7 @@ fn configuration(
     }
 }
 
-/// The first so many of a list in one text, and how many more there are.
+/// Joins the first few items of a list, and appends the number of omitted ones.
 fn some<T: AsRef<str>>(list: &[T]) -> String {
     const SHOWN: usize = 8;
     let shown: Vec<&str> = list.iter().take(SHOWN).map(AsRef::as_ref).collect();

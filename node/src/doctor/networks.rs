@@ -1,11 +1,11 @@
-//! What an agent needs to make networks for its tasks.
+//! Checks the prerequisites of task networks on an agent.
 
 use shoal_agent_shell::runtime::network::{self, forwarding};
 use shoal_config::node::NodeConfig;
 
 use super::{Finding, note, ok};
 
-/// Looks for the programs that make them, and for the folders that an agent is told of.
+/// Checks for the programs that create networks, and for the configured directories.
 pub fn look(config: &NodeConfig, findings: &mut Vec<Finding>) {
     if !config.roles.agent {
         return;

@@ -1,4 +1,4 @@
-//! Ports: free for a node that is to start, held and reachable for one that runs.
+//! Checks ports. They must be free for a stopped node, and bound and reachable for a running one.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::{fs, io};
@@ -11,14 +11,14 @@ use super::data::{Running, program};
 use super::{Finding, Listener, ok, wrong};
 use crate::limits::DOCTOR_ANSWER;
 
-/// How a listener is spoken to.
+/// The transport protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
     Tcp,
     Udp,
 }
 
-/// Looks at every port of the node, and at the names of those that it joins through.
+/// Checks every port of the node, and the host names of its seeds.
 pub fn look(
     config: &NodeConfig,
     listeners: &[Listener],
@@ -66,7 +66,7 @@ pub fn look(
     }
 }
 
-/// The port of a node that runs.
+/// Checks a port of a running node.
 fn held(
     check: String,
     key: &str,
@@ -108,7 +108,7 @@ fn reach(advertise: &HostPort) -> io::Result<()> {
     Err(last)
 }
 
-/// The port of a node that is to start.
+/// Checks a port of a stopped node.
 fn free(
     check: String,
     key: &str,
@@ -150,7 +150,7 @@ fn free(
     }
 }
 
-/// Binds as a node would, without listening, and lets go.
+/// Binds a port as a node would, without listening, and releases it.
 fn try_bind(address: SocketAddr, protocol: Protocol) -> io::Result<()> {
     match protocol {
         Protocol::Udp => UdpSocket::bind(address).map(drop),
@@ -166,7 +166,7 @@ fn try_bind(address: SocketAddr, protocol: Protocol) -> io::Result<()> {
     }
 }
 
-/// Who has the port, as far as this user may see.
+/// Describes the process that has bound the port, if this user may see it.
 fn taker(protocol: Protocol, address: SocketAddr) -> String {
     let open = listening(protocol, address);
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -179,7 +179,7 @@ fn taker(protocol: Protocol, address: SocketAddr) -> String {
     String::new()
 }
 
-/// The sockets that a process holds; none if this user may not see.
+/// The sockets that a process holds. The list is empty if this user may not read them.
 fn sockets(pid: u32) -> Vec<u64> {
     let open = fs::read_dir(format!("/proc/{pid}/fd"));
     let links = open
@@ -213,17 +213,17 @@ fn listening(protocol: Protocol, address: SocketAddr) -> Vec<u64> {
         .collect()
 }
 
-/// A line of the kernel's tables of sockets, if that one listens.
+/// Parses a line of the kernel's socket tables. Returns `None` unless the socket is listening.
 fn listener(protocol: Protocol, line: &str) -> Option<(SocketAddr, u64)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let (local, state, inode) = (words.get(1)?, words.get(3)?, words.get(9)?);
-    // In state 0A a TCP socket listens; a UDP socket always does.
+    // 0A is the TCP state LISTEN. A UDP socket always counts as listening.
     if protocol == Protocol::Tcp && *state != "0A" {
         return None;
     }
     let (ip, port) = local.split_once(':')?;
     let port = u16::from_str_radix(port, 16).ok()?;
-    // Words of 32 bits in the machine's order.
+    // The address consists of 32-bit words in native byte order.
     let word = |at: usize| {
         Some(
             u32::from_str_radix(ip.get(at * 8..at * 8 + 8)?, 16)

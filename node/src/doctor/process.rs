@@ -1,4 +1,4 @@
-//! What the kernel allows the node's process.
+//! Checks the resource limits of the node's process.
 
 use std::fs;
 
@@ -6,9 +6,10 @@ use super::data::Running;
 use super::{Finding, note, ok, wrong};
 use crate::limits::{DOCTOR_FILES, DOCTOR_FILES_MIN, DOCTOR_PROCESSES};
 
-/// Looks at the limits of the running node, or of this process, from which one would inherit them.
+/// Checks the limits of the running node, or else of this process, from which a node would inherit
+/// them.
 pub fn look(running: Option<Running>, findings: &mut Vec<Finding>) {
-    // A node raises its limit of files to the hard one when it starts.
+    // At startup, a node raises its open-file limit to the hard limit.
     let (path, whose, column) = match running {
         Some(Running { pid }) => (format!("/proc/{pid}/limits"), "the node", Column::Soft),
         None => ("/proc/self/limits".to_owned(), "a node", Column::Hard),
@@ -45,7 +46,7 @@ fn text(limit: Option<u64>) -> String {
     limit.map_or_else(|| "any number of".to_owned(), |limit| limit.to_string())
 }
 
-/// Which of the two limits of a kind.
+/// Selects the soft or the hard limit.
 #[derive(Clone, Copy, Debug)]
 enum Column {
     Soft,

@@ -67,7 +67,8 @@ pub fn node(layers: &Layers) -> Result<(), Failure> {
     successor.map_or(Ok(()), |it| Err(execute(&it)))
 }
 
-/// Notes how the node has ended. A stop, an invalid configuration and an eviction are no crashes.
+/// Records how the node exited. A stop, an invalid configuration and an eviction do not count as
+/// crashes.
 pub fn record_exit(layers: &Layers, outcome: &Result<ExitCode, Failure>) {
     let code = outcome
         .as_ref()
@@ -79,7 +80,8 @@ pub fn record_exit(layers: &Layers, outcome: &Result<ExitCode, Failure>) {
     }
 }
 
-/// The confirmed binary's result of `shoal config check`. A crash is none: the unit would never start the node, which reverts.
+/// Runs `shoal config check` with the confirmed binary. A crash yields `None`: otherwise the unit
+/// would never start the node, which is what reverts the binary.
 pub fn check(layers: &Layers) -> Option<ExitCode> {
     if is_forwarded_by(parent_id()) {
         return None;

@@ -85,7 +85,7 @@ pub fn watch(data: &Path) -> Option<Result<ExitCode, Failure>> {
 /// Records that the agent is about to write the formats of the confirmed binary. It must precede [`start`].
 ///
 /// # Errors
-/// The disk refuses.
+/// The record cannot be written.
 pub fn adopt_formats(data: &Path, me: &Identity) -> Result<(), Failure> {
     let store = Store::of(data);
     let mut local = store.load();
