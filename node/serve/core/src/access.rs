@@ -10,7 +10,8 @@ use crate::route::Route;
 use crate::route::needs::Need;
 use crate::state::Api;
 
-/// Notes a request for the audit log, and checks its caller's token and the ACLs against its route.
+/// Registers a request with the audit log, and checks its caller's token and the ACLs against its
+/// route.
 ///
 /// # Errors
 /// [`Denied`].
@@ -113,7 +114,8 @@ mod tests {
         let credentials = Credentials::read(&file, &Realm::ALL).unwrap();
         api.credentials.set(Arc::new(credentials)).unwrap();
         for (number, (door, method, path, routed)) in (1..).zip(requests()) {
-            // From an address of its own: too many wrong secrets are another answer.
+            // Use a separate address each time, because repeated failures from one address are
+            // throttled.
             let from = SocketAddr::from((Ipv4Addr::from_bits(number), 1));
             let status = |header: Option<&str>| {
                 let mut request = Request::builder().method(method).uri(&path);
@@ -172,7 +174,8 @@ mod tests {
             let may =
                 |policy: &Policy, from| policy.authorize(&caller(from), action, object).is_ok();
             let passes = may(&nothing, "127.0.0.1:1");
-            // These show as much as the caller sees, which a test of a real node tries.
+            // These filter their output by the caller's permissions. A test with a real node covers
+            // that.
             let shows = matches!(action, Action::Observe | Action::Read | Action::Call);
             assert_eq!(passes, shows, "{method} {path}");
             assert!(may(&everything, "127.0.0.1:1"), "{method} {path}");

@@ -16,7 +16,7 @@ use crate::route::{self, Door, Endpoint, Route};
 
 pub use shoal_auth::audit::request::name_object;
 
-/// Notes the caller of a request, and whether the request is recorded if it is not refused.
+/// Records the caller of a request, and whether the request is audited when it is permitted.
 pub fn begin<Body>(caller: &Caller, route: &Route, request: &Request<Body>) {
     if let Some(principal) = &caller.principal {
         request::identify(principal.as_str());
@@ -35,7 +35,7 @@ pub struct Rejected;
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedWith(pub StatusCode);
 
-/// Notes the result of a request.
+/// Records the result of a request.
 pub fn finish(reply: &Reply) {
     if reply.extensions().get::<Rejected>().is_some() {
         request::deny("the subscription was rejected");

@@ -45,7 +45,7 @@ impl Api {
 /// The caller of a request.
 ///
 /// # Errors
-/// The response: 401, or 429 for an address that guesses.
+/// The response: 401, or 429 for an address with too many failed attempts.
 pub async fn caller<Body: Sync>(
     api: &Api,
     door: Door,

@@ -1,6 +1,7 @@
-//! What calls do to resources, and as whom their tasks run: asked about before the ledger hears of it.
+//! Authorizes operations on resources, and the users that tasks run as, before a call reaches the
+//! ledger.
 //!
-//! Source: facts 3.16. A framework is asked about under the principal that it subscribed with.
+//! Source: facts 3.16. A framework is authorized under the principal that it subscribed with.
 
 use std::sync::Arc;
 
@@ -27,10 +28,10 @@ use shoal_secrets::references::tls_secrets;
 
 use crate::visibility::{Seen, covers_deployment};
 
-/// Whether somebody may change resources so.
+/// Checks that a caller may make this change to resources.
 ///
 /// # Errors
-/// [`Denied`], by the first resource that is refused.
+/// [`Denied`], for the first resource that is refused.
 pub fn change(
     policy: &Policy,
     principal: Option<&Principal>,
@@ -42,10 +43,10 @@ pub fn change(
     }
 }
 
-/// What of a change somebody may not do.
+/// The part of a change that is denied.
 struct Refused<'a> {
     denied: Denied,
-    /// The first resource that is refused, with what names it in the lists, if that is how it was asked about.
+    /// The first refused resource and its ACL object name, if the check was per resource.
     resource: Option<(&'a Resource, Option<&'a str>)>,
 }
 
@@ -77,7 +78,8 @@ fn refused<'a>(
     })
 }
 
-/// Whether somebody may undo reservations down to what both have, and then make the others. Source: Mesos.
+/// Checks that a principal may undo the reservations of `source` down to the prefix that it shares
+/// with `target`, and then make the remaining ones of `target`. Source: Mesos.
 fn exchange(
     policy: &Policy,
     principal: Option<&Principal>,
@@ -92,7 +94,7 @@ fn exchange(
         let object = maker.map_or(Object::Everything, Object::Named);
         policy.ask(List::UnreserveResources, principal, object)
     })?;
-    // What changes nothing takes offers back all the same, so it is asked about, too.
+    // A change without effect still rescinds offers, so it needs authorization too.
     let kept = match before == after {
         true => both.saturating_sub(1),
         false => both,
@@ -103,7 +105,7 @@ fn exchange(
     })
 }
 
-/// Those of each of the resources: the ledger refuses what differs in them.
+/// The reservations of the first resource. The ledger rejects resources whose reservations differ.
 fn reservations(resources: &Resources) -> &[Reservation] {
     let first = resources.iter().next();
     let terms = first.and_then(|resource| resource.terms.as_deref());
@@ -124,7 +126,7 @@ fn creator_of(resource: &Resource) -> Option<&str> {
     volume.principal.as_ref().map(Principal::as_str)
 }
 
-/// Whether somebody may remove a framework: it is known by its principal.
+/// Checks that a caller may remove a framework. The ACL object is the framework's principal.
 ///
 /// # Errors
 /// [`Denied`].
@@ -184,10 +186,11 @@ pub fn remove_job(caller: &Caller, jobs: &Jobs, name: &JobName) -> Result<(), De
     })
 }
 
-/// Whether somebody may run the tasks of a service, by their users, and have what they use in the name of its role.
+/// Checks that a caller may run a service's tasks as their users, and use resources in the
+/// service's role.
 ///
 /// # Errors
-/// [`Denied`], by the first user that is refused, or by the role.
+/// [`Denied`], for the first user that is refused, or for the role.
 pub fn serve(
     policy: &Policy,
     caller: &Caller,
@@ -317,7 +320,7 @@ pub fn depend(caller: &Caller, wanted: &[Arc<str>], known: &[Arc<str>]) -> Resul
     })
 }
 
-/// The lists that must allow the role of a service with persistent volumes.
+/// The ACLs that must allow the role of a service with persistent volumes.
 pub const VOLUME_LISTS: &[List] = &[
     List::RegisterFrameworks,
     List::ReserveResources,
@@ -329,11 +332,11 @@ fn run_as(policy: &Policy, caller: &Caller, user: Option<&str>) -> Result<(), De
     policy.authorize(caller, Action::Ruled(List::RunTasks), user)
 }
 
-/// Whether somebody may end a deployment, or say whether it goes on: all services that it changes are asked about, as
-/// they were and as they are. One that is not there is for the ledger to tell.
+/// Checks that a caller may cancel, pause or resume a deployment. It checks the old and the new
+/// definition of every affected service. An unknown deployment passes, and the ledger reports it.
 ///
 /// # Errors
-/// [`Denied`], by the first service that is refused.
+/// [`Denied`], for the first service that is refused.
 pub fn deployment(
     policy: &Policy,
     caller: &Caller,
@@ -353,8 +356,8 @@ pub fn deployment(
     })
 }
 
-/// Whether somebody may read what a task wrote: the task is known by its user. Whose a task was that the ledger has
-/// forgotten nobody knows, so that only who may read all may read it.
+/// Checks that a caller may read a task's sandbox. The ACL object is the task's user. The user of a
+/// task that the ledger has pruned is unknown, so that needs permission for all sandboxes.
 ///
 /// # Errors
 /// [`Denied`].
@@ -372,7 +375,8 @@ pub fn sandbox(
     policy.authorize(caller, Action::Ruled(List::AccessSandboxes), object)
 }
 
-/// Whether somebody may order this of an agent. To be gone after it was drained is an order of its own.
+/// Checks that a caller may give this order for an agent. Marking it gone after a drain needs its
+/// own permission.
 ///
 /// # Errors
 /// [`Denied`].
@@ -398,10 +402,10 @@ pub fn order(policy: &Policy, caller: &Caller, order: &AgentOrder) -> Result<(),
     lists.iter().try_for_each(may)
 }
 
-/// Whether somebody may give these roles weights.
+/// Checks that a caller may set the weights of these roles.
 ///
 /// # Errors
-/// [`Denied`], by the first role that is refused.
+/// [`Denied`], for the first role that is refused.
 pub fn weights(
     policy: &Policy,
     principal: Option<&Principal>,
@@ -412,10 +416,10 @@ pub fn weights(
     })
 }
 
-/// Whether somebody may change these quotas.
+/// Checks that a caller may change these quotas.
 ///
 /// # Errors
-/// [`Denied`], by the first role that is refused.
+/// [`Denied`], for the first role that is refused.
 pub fn quotas(
     policy: &Policy,
     principal: Option<&Principal>,
@@ -428,10 +432,11 @@ pub fn quotas(
     }
 }
 
-/// Whether a framework may have its roles. One without roles may be there if it may have any at all.
+/// Checks that a framework may register with its roles. A framework without roles needs permission
+/// for at least one role.
 ///
 /// # Errors
-/// What it is told, in the words of Mesos.
+/// The error message for the framework, as Mesos words it.
 pub fn framework(policy: &Policy, caller: &Caller, info: &FrameworkInfo) -> Result<(), String> {
     let allowed = caller.may_run(&Workload::of_user(&info.user));
     allowed
@@ -465,7 +470,7 @@ fn id_of(info: &FrameworkInfo) -> &str {
     info.id.as_ref().map_or("", FrameworkId::as_str)
 }
 
-/// Puts a refusal in the place of each task and operation that a framework may not have; the others go on.
+/// Marks each unauthorized task and operation in an ACCEPT as denied. The others proceed.
 pub fn accept(policy: &Policy, caller: &Caller, info: &FrameworkInfo, call: &mut Call) {
     let policy = &policy.for_caller(caller);
     match call {
@@ -509,7 +514,7 @@ fn check_launch(policy: &Policy, caller: &Caller, info: &FrameworkInfo, launch: 
     };
     if let Launch::Hosted(hosted) = launch {
         let of_executor = refused(&hosted.executor);
-        // Of a group the last one is told, as in Mesos.
+        // For a task group, the last denial is reported, as in Mesos.
         let denied = hosted.tasks.iter().rev().find_map(|spec| {
             let why = refused(spec).or_else(|| of_executor.clone())?;
             let deed = launch_of(info, &spec.id, &why);
@@ -522,7 +527,7 @@ fn check_launch(policy: &Policy, caller: &Caller, info: &FrameworkInfo, launch: 
         return;
     }
     let (Launch::Task { agent, spec } | Launch::TaskIn { agent, spec, .. }) = launch else {
-        // It is refused as it is.
+        // This launch is already rejected.
         return;
     };
     if let Some(why) = refused(spec) {
@@ -540,7 +545,7 @@ fn launch_of(info: &FrameworkInfo, task: &TaskId, why: &str) -> String {
     format!("launch task {task} of framework {framework}{why}")
 }
 
-/// What a framework is told that may not do something, letter by letter as Mesos has it.
+/// The error message for an unauthorized framework, identical to that of Mesos.
 fn not_authorized(info: &FrameworkInfo, deed: &str) -> String {
     let principal = info.principal.as_ref().map_or("", Principal::as_str);
     format!("Principal '{principal}' no authorized to {deed}")
@@ -561,7 +566,7 @@ fn check_operation(policy: &Policy, info: &FrameworkInfo, operation: &mut Operat
         Change::Grow { .. } | Change::Shrink { .. } => ("RESIZE_VOLUME", Some("*")),
     };
     let object = refused.resource.and_then(|(resource, name)| {
-        // Who has one role is offered nothing else.
+        // A framework with a single role receives offers only for that role.
         let only = info.roles.first().filter(|_| info.roles.len() == 1);
         let role = operation.allocated.as_deref().or(only.map(Role::as_str));
         Some(asked_about(name.or(unnamed)?, resource, role))

@@ -55,7 +55,8 @@ pub async fn node_metrics(api: &Arc<Api>, headers: &HeaderMap) -> Reply {
     metrics(api, headers, |_| Samples::default()).await
 }
 
-/// The metrics, in the form that the client takes. On a master, `workloads` adds the series of services and jobs.
+/// The metrics, in the format that the client accepts. On a master, `workloads` adds the series of
+/// services and jobs.
 pub async fn metrics(
     api: &Arc<Api>,
     headers: &HeaderMap,
@@ -85,7 +86,7 @@ pub async fn scrape(
 ) -> Option<String> {
     let view = ledger(api).await;
     let seen = tasks_seen(api).await;
-    // Counting a large ledger takes a while: aside, and not in many threads at once.
+    // Counting a large ledger is slow, so it runs on a limited number of blocking threads.
     let room = Arc::clone(&api.scrapes).acquire_owned().await;
     let for_writer = Arc::clone(api);
     let written = tokio::task::spawn_blocking(move || {
@@ -108,8 +109,8 @@ pub async fn scrape(
     written.await.ok()
 }
 
-/// The ledger of a master. A machine that does not answer in time does not keep the other metrics from
-/// being seen.
+/// The ledger of a master. If the state machine does not respond in time, the other metrics are
+/// still served.
 async fn ledger(api: &Api) -> Option<View> {
     let asked = api.master.get()?.ask(shoal_master::Request::ReadStale);
     let Ok(Answer::State(view)) = tokio::time::timeout(limits::SCRAPE, asked).await else {
@@ -118,8 +119,9 @@ async fn ledger(api: &Api) -> Option<View> {
     Some(view)
 }
 
-/// The tasks of an agent, likewise. Before its keeper has said which run, what those have used in an earlier life of
-/// the agent would seem to be new at the next look.
+/// The tasks of an agent, with the same timeout. Returns `None` until the keeper has reported the
+/// running tasks. Otherwise their usage from before an agent restart would appear as new usage in
+/// the next scrape.
 async fn tasks_seen(api: &Api) -> Option<AgentSnapshot> {
     let agent = api.agent.get();
     let agent = agent.filter(|agent| agent.status.borrow().keeper)?;
@@ -127,7 +129,7 @@ async fn tasks_seen(api: &Api) -> Option<AgentSnapshot> {
     seen.ok().flatten()
 }
 
-/// Brings up to date what is counted on request only.
+/// Updates the metrics that are computed only at scrape time.
 fn show_cluster(api: &Api, view: &View) {
     let (masters, members) = (api.board.masters(), api.board.members());
     let cluster = api.cluster.get_or_init(Cluster::handles);
@@ -135,7 +137,7 @@ fn show_cluster(api: &Api, view: &View) {
     shoal_edge_shell::site::ledger::export(&view.state);
 }
 
-/// JSON is for those who ask for it, and for the old clients that say nothing at all.
+/// Chooses JSON if the client prefers it, and for old clients that send no `Accept` header.
 fn metrics_form(headers: &HeaderMap) -> Form {
     let Some(accept) = headers.get(ACCEPT).and_then(|value| value.to_str().ok()) else {
         return Form::Json;

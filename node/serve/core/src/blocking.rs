@@ -1,4 +1,4 @@
-//! Lets a blocking thread read and write HTTP bodies, and look at the agent.
+//! Lets a blocking thread read and write HTTP bodies, and query the agent.
 
 use std::io::{self, Read, Write};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! One handle per endpoint and class of status, so that counting costs no look-up of strings.
+//! Cached metric handles for each endpoint and status class, so that counting needs no string
+//! lookup.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ struct OfEndpoint {
     seconds: Histogram,
 }
 
-/// All of them.
+/// The handles of all endpoints.
 pub struct Counters(Vec<OfEndpoint>);
 
 impl std::fmt::Debug for Counters {
@@ -26,7 +27,7 @@ impl std::fmt::Debug for Counters {
 }
 
 impl Counters {
-    /// Looks every handle up once.
+    /// Registers all handles.
     pub(crate) fn new() -> Counters {
         let of = |label: &'static str| OfEndpoint {
             label,
@@ -36,7 +37,7 @@ impl Counters {
         Counters(route::labels().into_iter().map(of).collect())
     }
 
-    /// Counts one answer.
+    /// Counts one response.
     pub fn count(&self, label: &'static str, status: StatusCode, took: Duration) {
         let of = self.0.iter().find(|of| of.label == label);
         let of = of.expect("every label is listed");

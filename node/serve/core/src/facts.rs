@@ -2,7 +2,7 @@
 
 use shoal_api::FaultDomain;
 
-/// What does not change while the node runs.
+/// The settings that do not change while the node runs.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// The cluster's name; may be empty.
@@ -11,7 +11,7 @@ pub struct Facts {
     pub data: std::path::PathBuf,
     /// The keys that may sign its next binary.
     pub upgrade_keys: Vec<String>,
-    /// Where the node stands, if it says so.
+    /// The node's fault domain, if it is configured.
     pub domain: Option<FaultDomain>,
     /// What the masters may do on its machine.
     pub host: HostFacts,
@@ -27,9 +27,9 @@ pub struct Facts {
     pub kv_quota: u64,
     /// The networks in which it may dial a driver that called from another address.
     pub libprocess_networks: Vec<ipnet::IpNet>,
-    /// Of a master, in order of name.
+    /// The flags of a master, sorted by name.
     pub master_flags: Vec<(&'static str, String)>,
-    /// Of an agent, in order of name.
+    /// The flags of an agent, sorted by name.
     pub agent_flags: Vec<(&'static str, String)>,
 }
 

@@ -1,7 +1,7 @@
-//! Clients that follow events, counted: how many there are, why their streams ended, what they missed.
+//! Metrics of event stream clients: their number, why their streams ended, and their gaps.
 //!
-//! The streams themselves are written where their events are; frameworks' streams are the machine's to
-//! count.
+//! Each stream is written by the module that has its events. The master's state machine counts the
+//! streams of frameworks.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 /// Which events a client follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// What the ledger did: `/shoal/v1/events`.
+    /// Ledger events: `/shoal/v1/events`.
     Ledger,
-    /// The same by Mesos' operator API.
+    /// Ledger events in the format of the Mesos operator API.
     Operator,
-    /// The same as far as it is about services, in Marathon's words: `/v2/events`.
+    /// Service events in Marathon's format: `/v2/events`.
     Marathon,
-    /// What happens among the members: `/shoal/v1/members/stream`.
+    /// Membership events: `/shoal/v1/members/stream`.
     Members,
 }
 
@@ -33,22 +33,22 @@ impl Kind {
 /// Why a stream ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ended {
-    /// Everything that was asked for is sent.
+    /// All requested events were sent.
     #[error("all requested events were sent")]
     Finished,
     /// The client closed it.
     #[error("its client disconnected")]
     Left,
-    /// The client takes nothing in.
+    /// The client stopped reading.
     #[error("its client stopped reading")]
     Unread,
-    /// What comes next is not kept any more.
+    /// The client's next event is no longer retained.
     #[error("its client fell behind the retained events")]
     Behind,
-    /// There are as many streams as there may be, and this one was the oldest.
+    /// The stream limit was reached, and this stream was the oldest.
     #[error("newer streams replaced it")]
     Replaced,
-    /// Nobody leads, so that nothing would be told.
+    /// There is no leader, so no events would arrive.
     #[error("this master has no leader")]
     Leaderless,
 }
@@ -70,7 +70,7 @@ struct OfKind {
     gaps: Counter,
 }
 
-/// The handles of all kinds. A clone counts on the same.
+/// The metric handles for all kinds of streams. Clones share them.
 #[derive(Clone)]
 pub struct Followers(Arc<[OfKind; Kind::ALL.len()]>);
 
@@ -87,7 +87,7 @@ impl Default for Followers {
 }
 
 impl Followers {
-    /// Looks every handle up once, so that each is there from the start.
+    /// Registers all handles, so that each series exists from startup.
     pub fn new() -> Followers {
         let of = |(_, kind): (Kind, &'static str)| OfKind {
             streams: gauge(&catalogue::EVENT_STREAMS, &[kind]),
@@ -103,7 +103,7 @@ impl Followers {
         &self.0[at.expect("every kind is listed")]
     }
 
-    /// A client begins to follow.
+    /// Counts a new client.
     pub fn begin(&self, kind: Kind) -> Follower {
         self.of(kind).streams.increment(1.0);
         Follower {
@@ -112,13 +112,14 @@ impl Followers {
         }
     }
 
-    /// A client was told that it misses something, or that what it asks for is not kept.
+    /// Counts a client that was notified of missed events, or that requested events that are not
+    /// retained.
     pub fn gap(&self, kind: Kind) {
         self.of(kind).gaps.increment(1);
     }
 }
 
-/// One client, which counts as long as this lives.
+/// A guard that counts one client until it is dropped.
 #[derive(Debug)]
 pub struct Follower {
     all: Followers,
@@ -126,12 +127,12 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Its client was told that it misses something.
+    /// Counts a gap that was reported to the client.
     pub fn gap(&self) {
         self.all.gap(self.kind);
     }
 
-    /// Its stream is over. One that has fallen behind misses something.
+    /// Records why the stream ended. Falling behind also counts as a gap.
     pub fn end(self, ended: Ended) {
         if ended == Ended::Behind {
             self.gap();

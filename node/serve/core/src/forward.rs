@@ -12,13 +12,14 @@ use shoal_pki::certificate::master_name;
 
 use crate::state::Api;
 
-/// The header of a request that another master passed on.
+/// The header that marks a request as forwarded by another master.
 pub const PASSED_ON: &str = "shoal-passed-on";
 
-/// Sends a request to another master's API as the caller with these headers; gives status and body of the answer.
+/// Sends a request to another master's API with the caller's headers. Returns the response's status
+/// and body.
 ///
 /// # Errors
-/// There is no answer.
+/// No response arrived.
 pub async fn forward(
     api: &Api,
     headers: &HeaderMap,

@@ -1,4 +1,4 @@
-//! Who calls, before anything is looked at, where callers must prove who they are.
+//! Authenticates callers before a request is handled, on nodes that require credentials.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -13,10 +13,10 @@ use shoal_http::reply::{self, Reply};
 use crate::route::{Door, Endpoint, Own, Routed};
 use crate::state::Api;
 
-/// The principal of a request; nobody where nothing has to be proven.
+/// The principal of a request, or `None` if it needs no authentication.
 ///
 /// # Errors
-/// The answer: 401, or 429 for an address that guesses.
+/// The response: 401, or 429 for an address with too many failed attempts.
 pub fn of<Body>(
     api: &Api,
     door: Door,
@@ -26,7 +26,7 @@ pub fn of<Body>(
 ) -> Result<Option<Principal>, Box<Reply>> {
     let is_operator = routed.is_some_and(|it| it.endpoint == Endpoint::Own(Own::Operator));
     if is_operator && token(request.headers()).is_some() {
-        // An executor, which the agent knows by this, and lets do something to its own containers only.
+        // The agent identifies an executor by this token, and limits it to its own containers.
         return Ok(None);
     }
     let realm = routed.and_then(|it| it.route.realm(request.method()));
@@ -65,7 +65,7 @@ fn header(headers: &HeaderMap) -> Option<&str> {
     headers.get(AUTHORIZATION)?.to_str().ok()
 }
 
-/// What an executor of a framework proves itself by to its agent, if it does.
+/// The token with which an executor authenticates to its agent, if the request has one.
 pub fn token(headers: &HeaderMap) -> Option<Token> {
     let (scheme, token) = header(headers)?.trim().split_once(' ')?;
     let token = scheme.eq_ignore_ascii_case("bearer").then_some(token)?;
@@ -73,7 +73,7 @@ pub fn token(headers: &HeaderMap) -> Option<Token> {
     (!is_api_token).then(|| Token(token.trim().to_owned()))
 }
 
-/// The answer to somebody who does not prove to be the executor that he names.
+/// The 401 response for a caller that lacks the token of the executor that it names.
 pub fn stranger() -> Reply {
     let why = "this request needs the executor's token from \
                MESOS_EXECUTOR_AUTHENTICATION_TOKEN: send 'Authorization: Bearer TOKEN'";

@@ -85,7 +85,8 @@ pub const COPY_TICKETS: usize = 1024;
 pub const COPY_PACED_BYTES: usize = 8 * 1024;
 /// How far copies may run ahead of a bandwidth limit. Ours: it absorbs the granularity of timers.
 pub const COPY_BURST: Duration = Duration::from_millis(50);
-/// The wait for agents to say whether they would start a service. The analysis of a change ignores later answers.
+/// How long agents have to report whether they would start a service. The analysis of a change
+/// ignores later answers.
 pub const QUESTION_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// How long a reading or a request waits for the agent's usage history. Longer: it is skipped, or gets 503. Ours.
 pub const USAGE_WAIT: Duration = Duration::from_secs(8);

@@ -1,9 +1,10 @@
-//! Long listings are written once for all who ask meanwhile, and sent while they are written.
+//! Coalesces requests for long listings: one writer serves all waiting clients, and streams while
+//! it writes.
 //!
-//! Whoever asks is sent what was begun after his question; if that is nothing, he waits for the one that is
-//! being written, and begins the next, of a newer moment. So ten clients that poll cost one thread, and no
-//! answer is older than its question. What deliberately does not live here: how a listing is written, and
-//! when a moment is current.
+//! A client receives only a listing that was started after its request. If there is none, it waits
+//! for the current writer and then starts the next listing from a newer view. So ten polling
+//! clients cost one thread, and no response is older than its request. The caller supplies the
+//! serialization and the current view.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
@@ -17,12 +18,13 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 use crate::route::Listing;
 
-/// Pieces after which a client is sent them: what is shorter goes out as a whole, with its length.
+/// The number of chunks after which streaming starts. A shorter listing is sent whole, with its
+/// length.
 const AHEAD: usize = 2;
-/// Pieces that wait for one client. Full: his sender waits.
+/// Chunks queued for one client. Full: its sender waits.
 const WAITING: usize = 4;
 
-/// A line for each listing that is long and often asked for.
+/// One queue for each long, frequently requested listing.
 #[derive(Debug, Default)]
 pub struct Lines {
     state: Line,
@@ -30,7 +32,7 @@ pub struct Lines {
 }
 
 impl Lines {
-    /// Where to wait for a listing; nowhere for those that are short, or cut to what was asked.
+    /// The queue for a listing, or `None` if the listing is short or paginated.
     pub fn of(&self, listing: Listing) -> Option<&Line> {
         match listing {
             Listing::State => Some(&self.state),
@@ -44,16 +46,16 @@ impl Lines {
     }
 }
 
-/// Those who want one listing.
+/// The clients that wait for one listing.
 #[derive(Debug)]
 pub struct Line {
-    /// Whoever writes has it until all is written.
+    /// Held by the writer until the listing is complete.
     turn: Arc<Mutex<()>>,
-    /// What was begun last, for as long as somebody is sent it.
+    /// The most recently started listing, while any client is receiving it.
     newest: watch::Sender<Weak<Writing>>,
 }
 
-/// A listing that is being written, or was.
+/// A listing that is in progress or complete.
 #[derive(Debug)]
 struct Writing {
     index: Index,
@@ -69,21 +71,21 @@ struct Progress {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
-    /// More follows.
+    /// More chunks follow.
     #[default]
     Growing,
-    /// All is there.
+    /// The listing is complete.
     Whole,
-    /// The writer panicked, and nobody should be sent what there is.
+    /// The writer panicked. The partial listing must not be sent.
     Broken,
 }
 
-/// What a client is sent.
+/// The listing that a client receives.
 #[derive(Debug)]
 pub enum Shared {
-    /// All is there.
+    /// The complete listing.
     Whole(Written),
-    /// More follows, until the channel ends.
+    /// Chunks that arrive until the channel closes.
     Growing(mpsc::Receiver<Bytes>, Held),
 }
 
@@ -97,11 +99,12 @@ impl Default for Line {
 }
 
 impl Line {
-    /// A listing of this index or a newer one: what somebody else has written, or what `write` makes of
-    /// `moment`, which gives a current view of the ledger and the right to hold its listing in memory.
+    /// Returns a listing at this index or a newer one. It shares another request's listing, or
+    /// calls `write` on the result of `moment`, which supplies a current ledger view and a permit
+    /// to hold the listing in memory.
     ///
     /// # Errors
-    /// Those of `moment`; 500 if the writer broke.
+    /// The errors of `moment`, or 500 if the writer panicked.
     pub async fn share(
         &self,
         index: Index,
@@ -153,7 +156,7 @@ impl Line {
 }
 
 impl Writing {
-    /// Sends it to one more client.
+    /// Sends the listing to one more client.
     async fn send(self: Arc<Writing>) -> Result<Shared, Box<Reply>> {
         let mut progress = self.progress.subscribe();
         let begun = |progress: &Progress| {
@@ -179,8 +182,8 @@ impl Writing {
         }
     }
 
-    /// Hands each piece on as soon as it is there. Should the writer break, the answer never ends: an end
-    /// would make it look whole.
+    /// Forwards each chunk as soon as it is written. If the writer panics, the response never ends,
+    /// because an end would make it look complete.
     async fn hand_on(
         self: Arc<Writing>,
         mut progress: watch::Receiver<Progress>,
@@ -209,12 +212,12 @@ impl Writing {
     }
 }
 
-/// What was written, and the right to be held in memory until it is sent.
+/// A serialized listing, with the permit to hold it in memory until it is sent.
 #[derive(Debug)]
 pub struct Written {
-    /// In order.
+    /// The chunks, in order.
     pub pieces: Vec<Bytes>,
-    /// Given back once they are sent.
+    /// Released once the chunks are sent.
     pub held: Held,
 }
 
@@ -244,10 +247,10 @@ mod tests {
         }
     }
 
-    /// How many ask at once.
+    /// The number of concurrent clients.
     const ASKERS: u64 = 10;
 
-    /// Entries are applied all the time.
+    /// A ledger that applies entries continuously.
     #[derive(Debug, Default)]
     struct World {
         line: Line,
@@ -256,7 +259,8 @@ mod tests {
     }
 
     impl World {
-        /// Asks, and gives back all that is sent; each piece is the moment that it was written of.
+        /// Requests the listing and collects the response. Each chunk holds the index at which it
+        /// was written.
         async fn ask(&self, pieces: usize) -> (usize, Held) {
             let asked = self.applied.fetch_add(1, Ordering::Relaxed) + 1;
             let moment = async {
@@ -266,7 +270,8 @@ mod tests {
             let (writes, applied) = (Arc::clone(&self.writes), Arc::clone(&self.applied));
             let write = move |view: &View, sink: &mut dyn FnMut(Bytes)| {
                 writes.fetch_add(1, Ordering::Relaxed);
-                // Nothing is written before all have asked, however fast this thread is.
+                // Write nothing until all clients have sent their requests, however fast this
+                // thread is.
                 while applied.load(Ordering::Relaxed) < ASKERS {
                     std::thread::yield_now();
                 }
@@ -322,7 +327,7 @@ mod tests {
         let sent = line.share(Index(1), moment(), breaks).await;
         assert!(matches!(sent, Ok(Shared::Growing(..))));
         drop(end);
-        // Whoever writes has the turn until his end was told.
+        // The writer holds the lock until it has published its final state.
         drop(line.turn.lock().await);
         let write = |_: &View, sink: &mut dyn FnMut(Bytes)| sink(Bytes::from_static(b"whole"));
         let again = line.share(Index(1), moment(), write).await;

@@ -21,12 +21,13 @@ use crate::limits;
 use crate::lines::Written;
 use crate::state::Api;
 
-/// When the process of the leader started, as it tells in the gossip.
+/// The start time of the leader's process, from its gossip tags.
 fn leader_started(api: &Api) -> Option<Timestamp> {
     leader_says(api, Some(api.board.started()), tags::started)
 }
 
-/// What this node says of itself if it leads, else what the leader tells of itself in the gossip.
+/// Returns `own` if this node is the leader, and otherwise reads the value from the leader's gossip
+/// tags.
 fn leader_says<T>(api: &Api, own: Option<T>, told: fn(&Member) -> Option<T>) -> Option<T> {
     let leadership = api.board.leadership()?;
     if leadership.leading {
@@ -37,14 +38,14 @@ fn leader_says<T>(api: &Api, own: Option<T>, told: fn(&Member) -> Option<T>) -> 
     told(members.iter().find(leads)?)
 }
 
-/// The master that leads, as this one knows it.
+/// The leader, as far as this master knows.
 pub fn leader(api: &Api) -> Option<MasterInfo> {
     let leader = api.board.leadership()?.leader?;
     let masters = api.board.masters();
     masters.iter().find(|info| info.raft == leader).cloned()
 }
 
-/// A short document of version 0, as JSON or as a call of what `jsonp` names.
+/// A short v0 document, as JSON or, with the parameter `jsonp`, as JSONP.
 pub fn document(asked: Option<&str>, body: impl Into<Bytes>) -> Reply {
     match callback(asked) {
         Ok(callback) => finished(callback, vec![body.into()], None),
@@ -52,7 +53,7 @@ pub fn document(asked: Option<&str>, body: impl Into<Bytes>) -> Reply {
     }
 }
 
-/// The function that `jsonp` names. What could be anything but a name is refused, where Mesos takes it.
+/// The JSONP callback. Unlike Mesos, this rejects anything that is not a plain name.
 ///
 /// # Errors
 /// 400.
@@ -72,7 +73,7 @@ pub fn callback(asked: Option<&str>) -> Result<Option<String>, Box<Reply>> {
     Ok(Some(name))
 }
 
-/// JSON, or a call of a function with it.
+/// Builds a JSON or JSONP response.
 pub fn finished(callback: Option<String>, mut pieces: Vec<Bytes>, held: Option<Held>) -> Reply {
     let Some(callback) = callback else {
         return reply::pieces(StatusCode::OK, "application/json", pieces, held);
@@ -87,7 +88,7 @@ pub fn finished(callback: Option<String>, mut pieces: Vec<Bytes>, held: Option<H
     reply
 }
 
-/// The ledger, current.
+/// A current view of the ledger.
 ///
 /// # Errors
 /// 503: there is no leader, or a disk is full.
@@ -96,7 +97,7 @@ pub async fn view(master: &Mailbox) -> Result<View, Box<Reply>> {
     view.map_err(|why| Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why)))
 }
 
-/// The ledger, current.
+/// A current view of the ledger.
 ///
 /// # Errors
 /// The message about a full disk if that is the cause, and otherwise `no_leader`.
@@ -122,7 +123,7 @@ pub fn why_no_leader(api: &Api, usual: &str) -> String {
     }
 }
 
-/// The right to hold a long answer in memory.
+/// Acquires a permit to hold a long response in memory.
 ///
 /// # Errors
 /// 503: too many are being written or sent.
@@ -139,8 +140,8 @@ fn busy() -> Box<Reply> {
     Box::new(reply::text(StatusCode::SERVICE_UNAVAILABLE, why))
 }
 
-/// Writes a long answer on a thread of its own, so that neither the machine nor other connections
-/// wait for it.
+/// Serializes a long response on a separate thread, so that it blocks neither the state machine nor
+/// other connections.
 ///
 /// # Errors
 /// 503: too many are being written or sent.
@@ -154,7 +155,8 @@ pub async fn aside(
     Ok(Written { pieces, held })
 }
 
-/// Writes a listing of our own, of Marathon or of Chronos aside. What is short waits for no client that reads slowly.
+/// Serializes a native, Marathon or Chronos listing on a separate thread. A short listing releases
+/// its permit early, so that a slow client cannot hold it.
 ///
 /// # Errors
 /// 503: too many are being written or sent.
@@ -170,7 +172,7 @@ pub async fn written(
     Ok(reply::pieces(StatusCode::OK, content_type, pieces, held))
 }
 
-/// Calls with who answers and who leads.
+/// Calls `then` with the identities of this master and the leader.
 pub fn with_identity<T>(api: &Api, view: &View, then: impl FnOnce(&Identity<'_>) -> T) -> T {
     let id: Arc<str> = Arc::from(view.state.origin().to_string());
     then(&Identity {
@@ -193,7 +195,7 @@ pub fn with_identity<T>(api: &Api, view: &View, then: impl FnOnce(&Identity<'_>)
     })
 }
 
-/// What frameworks said to the maintenance of a machine, and when.
+/// The frameworks' responses to the inverse offers for a machine, with their times.
 pub fn answers<'a>(
     state: &'a State,
     machine: &Machine,

@@ -1,7 +1,7 @@
-//! One moment of the ledger, as the listings of Mesos read it.
+//! A point-in-time view of the ledger for the Mesos listings.
 //!
-//! Reading costs nothing until somebody asks: the view shares its structure with the machine's state.
-//! What the caller may not see is left out here, so that no listing has to think of it.
+//! The view is cheap to create, because it shares its structure with the state machine's state. It
+//! filters out what the caller may not see, so the listings need no checks of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -20,25 +20,25 @@ use shoal_mesos::listing::{
 };
 use shoal_offers::{AgentRow, CompletedTask, DrainState, FrameworkRow, Offers, Report, TaskRef};
 
-/// One moment of the ledger.
+/// A point-in-time view of the ledger.
 pub struct Moment<'a> {
     offers: &'a Offers,
-    /// Tasks that ended, by framework.
+    /// The completed tasks, by framework.
     completed: BTreeMap<&'a FrameworkId, Vec<&'a CompletedTask>>,
     shown: Shown<'a>,
     scheme: &'static str,
 }
 
-/// What is left out.
+/// What the view hides from the caller.
 #[derive(Clone, Copy, Debug)]
 enum Shown<'a> {
     /// Nothing.
     All,
-    /// Frameworks and tasks that the caller does not see.
+    /// The frameworks and tasks that the caller may not see.
     Work(&'a Sight),
-    /// Roles that it does not see; who works in the others is counted whole.
+    /// The roles that the caller may not see. All work in the visible roles is counted.
     Roles(&'a Sight),
-    /// Quotas that it does not see.
+    /// The quotas that the caller may not see.
     Quotas(&'a Sight),
 }
 
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Moment<'_> {
 }
 
 impl<'a> Moment<'a> {
-    /// Of this state, for whoever sees so much of its frameworks; looks once at the tasks that ended.
+    /// A view that filters frameworks and tasks by `sight`. It indexes the completed tasks once.
     pub fn new(state: &'a State, sight: &'a Sight) -> Moment<'a> {
         let mut completed: BTreeMap<&FrameworkId, Vec<&CompletedTask>> = BTreeMap::new();
         for task in state.offers.completed_tasks() {
@@ -64,7 +64,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// Of this state, for whoever asks about single rows: nothing that ended is in it.
+    /// A view for looking up single rows. It omits completed tasks.
     pub fn of_rows(state: &'a State) -> Moment<'a> {
         Moment {
             offers: &state.offers,
@@ -80,7 +80,7 @@ impl<'a> Moment<'a> {
         Moment { scheme, ..self }
     }
 
-    /// Single rows of this state, for whoever sees so much of them.
+    /// A view for looking up single rows, filtered by `sight`.
     pub fn of_work(state: &'a State, sight: &'a Sight) -> Moment<'a> {
         Moment {
             shown: Shown::Work(sight),
@@ -88,7 +88,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// The roles of this state, for whoever sees so many of them.
+    /// A view that filters roles by `sight`.
     pub fn of_roles(state: &'a State, sight: &'a Sight) -> Moment<'a> {
         Moment {
             shown: Shown::Roles(sight),
@@ -96,7 +96,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// The quotas of this state, for whoever sees so many of them.
+    /// A view that filters quotas by `sight`.
     pub fn of_quotas(state: &'a State, sight: &'a Sight) -> Moment<'a> {
         Moment {
             shown: Shown::Quotas(sight),
@@ -104,7 +104,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// Roles of what an agent has that the caller does not see.
+    /// The roles in an agent's resources that the caller may not see.
     fn hidden(&self, row: &AgentRow, allocations: [&Allocations; 2]) -> BTreeSet<Role> {
         let Shown::Work(sight) = self.shown else {
             return BTreeSet::new();
@@ -137,13 +137,13 @@ impl<'a> Moment<'a> {
         self.offers.agent(agent)?.info.http.ip()
     }
 
-    /// Whether a framework knows the states of a partition; of a removed one nobody asks any more.
+    /// Whether a framework is partition-aware. A removed framework counts as aware.
     fn aware(&self, framework: &FrameworkId) -> bool {
         let row = self.offers.framework(framework);
         row.is_none_or(|row| row.info.can(Capability::PartitionAware))
     }
 
-    /// A task.
+    /// The listing entry of a task.
     pub fn task(&self, task: &TaskRef<'a>) -> TaskEntry<'a> {
         let aware = self.aware(&task.key.framework);
         // The pin of a lane has no process, so service discovery must not take it for a running task.
@@ -166,7 +166,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// A task that ended.
+    /// The listing entry of a completed task.
     pub fn completed(&self, task: &'a CompletedTask) -> TaskEntry<'a> {
         let aware = self.aware(&task.assignment.key.framework);
         TaskEntry {
@@ -182,7 +182,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// An agent.
+    /// The listing entry of an agent.
     pub fn agent(&self, id: AgentId, row: &'a AgentRow) -> AgentEntry<'a> {
         let (mut used, mut offered) = (Allocations::default(), Allocations::default());
         for task in self.offers.held_on(id).filter(|t| t.row.holds()) {
@@ -222,7 +222,7 @@ impl<'a> Moment<'a> {
         }
     }
 
-    /// A framework.
+    /// The listing entry of a framework.
     pub fn framework(&self, id: &'a FrameworkId, row: &'a FrameworkRow) -> FrameworkEntry<'a> {
         let (mut used, mut offered) = (Allocations::default(), Allocations::default());
         for task in self.offers.held_by(id).filter(|task| task.row.holds()) {
@@ -266,7 +266,7 @@ fn statuses(reports: &[Report], aware: bool) -> Vec<StatusEntry<'_>> {
     reports.iter().map(|report| status(report, aware)).collect()
 }
 
-/// One report of a task, in the terms that its framework understands.
+/// A status update of a task, in the states that its framework understands.
 pub fn status(report: &Report, aware: bool) -> StatusEntry<'_> {
     StatusEntry {
         state: report.state.seen_by(aware),
@@ -274,7 +274,7 @@ pub fn status(report: &Report, aware: bool) -> StatusEntry<'_> {
         reason: report.reason,
         message: &report.message,
         timestamp: report.timestamp,
-        // The ledger's own words have an id too, and Mesos shows none for its own.
+        // Updates that the master generates also have an id, but Mesos shows none for those.
         update: (report.source != shoal_api::Source::Master).then_some(report.id),
         exit: report.exit,
     }

@@ -4,11 +4,11 @@ use http::header::{CONTENT_TYPE, HeaderName};
 use http::{HeaderMap, StatusCode};
 use shoal_http::reply::{self, Reply};
 
-/// Refuses a body that is not called JSON: a page cannot send that anywhere else without asking first, and no such
-/// question is answered here.
+/// Rejects a body whose content type is not JSON. A web page can send JSON to another origin only
+/// after a CORS preflight, which these routes do not answer.
 ///
 /// # Errors
-/// The answer: 415.
+/// The response: 415.
 pub fn refuse_form(headers: &HeaderMap) -> Result<(), Box<Reply>> {
     let called = text(headers, CONTENT_TYPE).unwrap_or_default();
     let essence = called.split(';').next().unwrap_or_default().trim();

@@ -1,6 +1,7 @@
-//! A client that is sent events of the ledger as they happen: nobody waits for it, and one that does not read is cut off.
+//! Streams ledger events to one client. The client never blocks the master, and is disconnected if
+//! it stops reading.
 //!
-//! What deliberately does not live here: which events it is told, and in whose words.
+//! The caller selects and formats the events.
 
 use std::sync::Arc;
 
@@ -14,19 +15,19 @@ use tokio::time::{Instant, timeout};
 use crate::followers::Ended;
 use crate::limits;
 
-/// The client, as long as there is somebody who writes to it.
+/// The sending side of one client's stream.
 #[derive(Debug)]
 pub struct Reader {
     pieces: mpsc::Sender<Bytes>,
-    /// The newest entry that did something.
+    /// The index of the newest entry that produced events.
     news: watch::Receiver<Index>,
-    /// When something was sent last.
+    /// The time of the last send.
     sent: Instant,
     _seat: OwnedSemaphorePermit,
 }
 
 impl Reader {
-    /// Takes a seat, if one is free; with the answer by which the client reads.
+    /// Takes a connection slot, if one is free. Also returns the streaming response for the client.
     pub fn sit(seats: &Arc<Semaphore>, news: watch::Receiver<Index>) -> Option<(Reader, Reply)> {
         let seat = Arc::clone(seats).try_acquire_owned().ok()?;
         let (pieces, body) = mpsc::channel(limits::EVENTS_PIECES);
@@ -43,10 +44,10 @@ impl Reader {
         Some((reader, reply))
     }
 
-    /// Sends a piece.
+    /// Sends a chunk.
     ///
     /// # Errors
-    /// The client is gone, or does not read.
+    /// The client has disconnected or stopped reading.
     pub async fn send(&mut self, piece: Vec<u8>) -> Result<(), Ended> {
         self.sent = Instant::now();
         match timeout(limits::UNREAD, self.pieces.send(Bytes::from(piece))).await {
@@ -56,11 +57,11 @@ impl Reader {
         }
     }
 
-    /// Sends what was written so far once it is long, so that no more than [`limits::EVENTS_PIECE_BYTES`] and one event
-    /// are ever in one piece.
+    /// Sends the buffer once it is large, so that a chunk never exceeds
+    /// [`limits::EVENTS_PIECE_BYTES`] plus one event.
     ///
     /// # Errors
-    /// The client is gone, or does not read.
+    /// The client has disconnected or stopped reading.
     pub async fn send_long(&mut self, piece: &mut Vec<u8>) -> Result<(), Ended> {
         match piece.len() >= limits::EVENTS_PIECE_BYTES {
             true => self.send(std::mem::take(piece)).await,
@@ -68,15 +69,15 @@ impl Reader {
         }
     }
 
-    /// Whether the client is due a sign of life.
+    /// Whether a heartbeat is due.
     pub fn is_due(&self) -> bool {
         self.sent.elapsed() >= limits::EVENTS_HEARTBEAT
     }
 
-    /// Waits for news, or until the client is due a sign of life.
+    /// Waits for new events, or until a heartbeat is due.
     ///
     /// # Errors
-    /// The client is gone, or there will be no news.
+    /// The client has disconnected, or no more events will arrive.
     pub async fn wait(&mut self) -> Result<(), Ended> {
         let left = limits::EVENTS_HEARTBEAT.saturating_sub(self.sent.elapsed());
         tokio::select! {

@@ -7,7 +7,7 @@ use shoal_http::reply::{self, ErrorCode, Reply, ReplyBody, empty, text};
 use shoal_master::{Answer, Refused};
 use shoal_offers::Refusal;
 
-/// What became of a change of which Mesos says no more than that it is done, with this status.
+/// The response to a change for which Mesos returns no body. `done` is the status on success.
 pub fn changed(answer: Answer, done: StatusCode) -> Reply {
     match answer {
         Answer::Done => empty(done),
@@ -49,7 +49,7 @@ pub fn refused(status: StatusCode, refused: &Refused, hint: &str) -> Reply {
     reply::coded(code, status, refused.to_string(), "", hint)
 }
 
-/// A method that a path does not take.
+/// The 405 response for a method that a path does not accept.
 pub fn not_allowed(methods: &[&str], method: &Method) -> Reply {
     let quoted: Vec<String> = methods.iter().map(|name| format!("'{name}'")).collect();
     let why = format!(

@@ -35,7 +35,7 @@ pub struct Review {
 }
 
 impl Review {
-    /// That of a request.
+    /// Reads the options from a request.
     pub fn of(request: &Parts) -> Review {
         Review {
             is_dry_run: request.extensions.get::<IsDryRun>().is_some(),
@@ -97,7 +97,7 @@ impl Review {
     /// [`Review::analyze`], and then [`Review::conclude`].
     ///
     /// # Errors
-    /// Theirs.
+    /// The errors of those two methods.
     pub async fn check(
         self,
         api: &Arc<Api>,

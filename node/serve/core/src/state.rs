@@ -28,60 +28,60 @@ use crate::{counters, followers, limits, lines, streams};
 /// What all handlers share.
 #[derive(Debug)]
 pub struct Api {
-    /// What the machines last said.
+    /// The cache of the state machines' latest status.
     pub board: Arc<StatusCache>,
-    /// Who may do what.
+    /// The authorization policy.
     pub policy: Policy,
-    /// The master of this node, from its start on.
+    /// This node's master, once it has started.
     pub master: OnceLock<Mailbox>,
     /// The scheduled backups of that master.
     pub backups: OnceLock<Arc<Backups>>,
-    /// The gossip of this node, from its start on.
+    /// This node's gossip, once it has started.
     pub gossip: OnceLock<Gossip>,
-    /// Says that this node shall leave the cluster, and end.
+    /// Makes this node leave the cluster and stop.
     pub leave: OnceLock<Stopper>,
-    /// The agent of this node, from its start on.
+    /// This node's agent, once it has started.
     pub agent: OnceLock<AgentHandle>,
     copies: OnceLock<Arc<Worker>>,
-    /// The gossip's keys, from the start on.
+    /// The gossip keys, once the gossip has started.
     pub keys: OnceLock<Arc<Keys>>,
     /// The node's certificate and bundle, if it uses TLS. Set before anything is served.
     pub trust: OnceLock<TrustStore>,
     /// The key of the secrets of a development cluster. Set before anything is served.
     pub dev_secrets_key: OnceLock<ClusterKey>,
-    /// How the node was started.
+    /// The node's startup settings.
     pub facts: Facts,
-    /// Room for listings that are being written or sent.
+    /// Slots for listings that are being written or sent.
     pub listings: Arc<Semaphore>,
     /// Slots for the files of the editor that are being planned.
     pub file_plans: Arc<Semaphore>,
-    /// Where those wait who want the same long listing.
+    /// The queues that coalesce requests for the same long listing.
     pub lines: lines::Lines,
-    /// Seats for clients that follow the events.
+    /// Slots for clients of the event streams.
     pub event_clients: Arc<Semaphore>,
-    /// Who follows the events by Mesos' operator API.
+    /// The open event streams of the Mesos operator API.
     pub operator_streams: streams::Seats,
-    /// Counts who follows events.
+    /// The metrics of event stream clients.
     pub followers: followers::Followers,
-    /// Room for metrics that are being counted.
+    /// Slots for metrics scrapes.
     pub scrapes: Arc<Semaphore>,
-    /// Room for files that are being sent.
+    /// Slots for file downloads.
     pub downloads: Arc<Semaphore>,
     /// Slots for commands in the tasks of this node's agent.
     pub exec_sessions: Arc<Semaphore>,
     pub counters: counters::Counters,
-    /// Knows callers, where they must prove who they are; set before anything is served.
+    /// The credentials of callers, if authentication is required. Set before anything is served.
     pub credentials: OnceLock<Arc<Credentials>>,
     /// Throttles and counts failed authentications.
     pub authenticator: Authenticator,
-    /// Holds frameworks to their rates.
+    /// Enforces the rate limits of frameworks.
     pub limiter: OnceLock<Limiter>,
-    /// Streams of frameworks that this node writes, by what ends each.
+    /// The handles that close the framework streams on this node.
     pub ends: streams::Ends,
     pub cluster: OnceLock<Cluster>,
     /// The usage history of this node's agent. It is set before `agent`.
     pub usage: OnceLock<crate::usage::Recorder>,
-    /// The ways to agents.
+    /// The tunnels to agents.
     pub tunnels: Tunnels,
     /// The images that agents wait for before they have a task.
     pub image_requests: crate::images::Requests,
@@ -92,7 +92,7 @@ pub struct Api {
     pub links: std::sync::Mutex<shoal_consequences::Index>,
     /// The placers of the lane tasks that were submitted to this node.
     pub placers: Placers,
-    /// Injects faults on this node, from its start on.
+    /// This node's fault injector, once it has started.
     pub chaos: OnceLock<Arc<shoal_chaos::Injector>>,
     /// The faults that were halted at this master, or whose end was reported to it.
     pub halts: shoal_chaos::Halts,
@@ -133,7 +133,7 @@ impl Api {
         }
     }
 
-    /// For one node, whose master, if it is one, has not started.
+    /// Creates the state of a node whose master, if it has one, has not started yet.
     pub fn new(board: Arc<StatusCache>, policy: Policy, facts: Facts, tunnels: Tunnels) -> Api {
         Api {
             board,

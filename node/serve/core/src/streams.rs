@@ -8,11 +8,11 @@ use tokio::sync::Notify;
 
 use crate::limits;
 
-/// Streams by what ends each with an ERROR.
+/// The handles that close streams with an ERROR event, by stream id.
 #[derive(Debug, Default)]
 pub struct Ends(Mutex<BTreeMap<StreamId, Arc<Ending>>>);
 
-/// The end of one stream, and why.
+/// The signal that closes one stream, and the reason.
 #[derive(Debug, Default)]
 pub struct Ending {
     pub why: OnceLock<String>,
@@ -34,12 +34,13 @@ impl Ends {
     }
 }
 
-/// Who holds a stream, the oldest first.
+/// The open streams, oldest first.
 #[derive(Debug, Default)]
 pub struct Seats(Mutex<VecDeque<Arc<Notify>>>);
 
 impl Seats {
-    /// Takes a seat. Beyond [`limits::OPERATOR_STREAMS`] the oldest stream makes room. Source: Mesos.
+    /// Takes a slot. Beyond [`limits::OPERATOR_STREAMS`], the oldest stream is closed. Source:
+    /// Mesos.
     pub fn take(&self) -> Arc<Notify> {
         let seat = Arc::new(Notify::new());
         let mut seats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -57,7 +58,7 @@ impl Seats {
         seats.retain(|held| !Arc::ptr_eq(held, seat));
     }
 
-    /// How many streams there are.
+    /// The number of open streams.
     pub fn count(&self) -> usize {
         let seats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         seats.len()

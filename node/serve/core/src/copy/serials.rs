@@ -16,7 +16,7 @@ impl Serials {
     /// A number above `floor` and above all earlier ones. It blocks.
     ///
     /// # Errors
-    /// The disk's.
+    /// The counter cannot be read or written.
     pub fn issue(&self, floor: u64) -> io::Result<u64> {
         let file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let last = match fs::read(&*file) {

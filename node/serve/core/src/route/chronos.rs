@@ -1,38 +1,38 @@
 //! The endpoints of Chronos.
 
-/// What of Chronos answers a path.
+/// A Chronos endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Chronos {
-    /// All jobs.
+    /// Lists all jobs.
     Jobs,
-    /// Some of them.
+    /// Searches the jobs.
     Search,
-    /// A line of each.
+    /// Lists a summary of each job.
     Summary,
-    /// One job.
+    /// Reads, runs or deletes one job.
     Job(String),
-    /// What became of its runs.
+    /// The run statistics of a job.
     Statistics(String),
-    /// It counts as one that succeeded.
+    /// Marks a job as successful.
     Succeed(String),
-    /// A figure of all jobs.
+    /// One statistic for all jobs.
     Figure(String),
-    /// Who waits for whom, for Graphviz.
+    /// The dependency graph, for Graphviz.
     Dot,
-    /// The same, as lines.
+    /// The dependency graph, as CSV.
     Csv,
-    /// Write a job.
+    /// Creates or updates a scheduled job.
     Write,
-    /// Write a job that waits for others.
+    /// Creates or updates a dependent job.
     Depend,
-    /// End its runs.
+    /// Kills the runs of a job.
     Kill(String),
-    /// No run begins that waits.
+    /// Cancels all queued runs.
     KillAll,
-    /// A run is over: its task's id.
+    /// Marks the run with this task id as finished.
     Finish(String),
-    /// A run has worked off more: its job, and its task's id.
+    /// Reports the progress of a run, by job and task id.
     Progress(String, String),
-    /// Who leads.
+    /// The current leader.
     Leader,
 }

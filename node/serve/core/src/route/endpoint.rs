@@ -18,7 +18,7 @@ use super::security::SecurityRoute;
 use super::services::{EditorRoute, ProjectRoute, ServiceVerb};
 use super::sites::SiteRoute;
 
-/// Which listener a request came in by.
+/// The listener on which a request arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Door {
     /// The node's own API.
@@ -27,10 +27,10 @@ pub enum Door {
     Agent,
 }
 
-/// What answers a request.
+/// The handler of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Endpoint {
-    /// A page for people, or a part of one.
+    /// A web page, or one of its assets.
     Page(Page),
     /// Whether the node works.
     Health,
@@ -42,9 +42,9 @@ pub enum Endpoint {
     Redirect,
     /// Mesos: the scheduler API.
     Scheduler,
-    /// Mesos: a message of a driver, which is how version 0 spoke.
+    /// Mesos: a message from a v0 driver.
     Driver(Door),
-    /// Mesos: a listing of version 0.
+    /// Mesos: a v0 listing.
     Listing(Listing),
     /// Mesos: the operator API.
     Operator,
@@ -58,15 +58,15 @@ pub enum Endpoint {
     Teardown,
     /// Mesos: the maintenance of machines.
     Maintenance(Maintenance),
-    /// Mesos: how the node was started.
+    /// Mesos: the node's startup flags.
     Flags,
-    /// Mesos: what the machine does.
+    /// Mesos: the host's system statistics.
     System,
-    /// Mesos: how much the node logs.
+    /// Mesos: the node's log level.
     Logging,
     /// Mesos: metrics by Mesos' names.
     Snapshot,
-    /// Mesos: what tasks wrote, of a master.
+    /// Mesos: the logs of tasks, served by a master.
     Files(Files),
     /// Mesos: an endpoint of an agent.
     Own(Own),
@@ -74,23 +74,23 @@ pub enum Endpoint {
     Marathon(Marathon),
     /// Chronos' API, as one of its versions.
     Chronos((Dialect, Chronos)),
-    /// Ours: creates or updates a service or a job from its native definition.
+    /// Native API: creates or updates a service or a job from its native definition.
     Apply,
-    /// Ours: an action on the service with this name.
+    /// Native API: an action on the service with this name.
     Service(ServiceVerb, String),
-    /// Ours: operations on projects.
+    /// Native API: operations on projects.
     Projects(ProjectRoute),
-    /// Ours: definitions as TOML.
+    /// Native API: definitions as TOML.
     Editor(EditorRoute),
-    /// Ours: fault injection.
+    /// Native API: fault injection.
     Chaos(ChaosRoute),
-    /// Ours: the coordination store.
+    /// Native API: the coordination store.
     Kv(KvRoute),
-    /// Ours: lanes.
+    /// Native API: lanes.
     Lanes(LaneRoute),
-    /// Ours: members of the gossip.
+    /// Native API: members of the gossip.
     Members(Members),
-    /// Ours: the status of sites.
+    /// Native API: the status of sites.
     Sites(SiteRoute),
     /// Local control at an agent of a site.
     Local(super::sites::LocalRoute),
@@ -102,84 +102,84 @@ pub enum Endpoint {
     RebootOrder,
     /// A pass of a volume copy, for the agent that has its ticket.
     Copies,
-    /// Ours: definitions for many sites, and their rollouts.
+    /// Native API: definitions for many sites, and their rollouts.
     Rollouts(RolloutRoute),
-    /// Ours: the keys of the gossip.
+    /// Native API: the keys of the gossip.
     Keyring(KeyringRoute),
-    /// Ours: the leading master.
+    /// Native API: the leading master.
     Leader,
-    /// Ours, answered by masters.
+    /// Native API: the endpoints that masters serve.
     Ours(Ours),
 }
 
-/// What is done with the keys of the gossip.
+/// An operation on the gossip keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyringRoute {
     /// Lists them.
     List,
     /// Installs one.
     Install,
-    /// Seals with one.
+    /// Makes one the encryption key.
     Use,
     /// Removes one.
     Remove,
 }
 
-/// A listing of version 0 of Mesos, of a master.
+/// A Mesos v0 listing on a master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// Everything.
+    /// The full state.
     State,
-    /// Agents and frameworks, with tasks counted.
+    /// Agents and frameworks, with task counts.
     Summary,
     /// Agents.
     Slaves,
     /// Frameworks with their tasks.
     Frameworks,
-    /// Tasks, cut.
+    /// One page of tasks.
     Tasks,
     /// Roles.
     Roles,
-    /// What a master keeps for its successor.
+    /// The Mesos registry: the state that survives a failover.
     Registry,
 }
 
-/// What of the maintenance of machines.
+/// A Mesos maintenance endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Maintenance {
-    /// When they are away.
+    /// The maintenance schedule.
     Schedule,
-    /// Which are.
+    /// The machines that are draining or down.
     Status,
-    /// It begins.
+    /// Starts maintenance.
     Down,
-    /// It is over.
+    /// Ends maintenance.
     Up,
 }
 
-/// What people look at in a browser.
+/// A page for a browser.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Page {
     /// A file of the web console, by its path without the leading slash.
     Console(String),
     /// The OpenAPI document.
     OpenApi,
-    /// What to do about each alert.
+    /// The runbooks of the alerts.
     Runbooks,
 }
 
-/// What an agent answers itself.
+/// An endpoint that an agent serves itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Own {
-    /// Everything about it.
+    /// Its full state.
     State,
-    /// How it was started.
+    /// Its startup flags.
     Flags,
     /// Its metrics by Mesos' names.
     Snapshot,
     /// Its tasks as containers.
     Containers,
-    /// What its tasks use.
+    /// The resource usage of its tasks.
     Statistics,
     /// Its operator API.
     Operator,
@@ -189,25 +189,25 @@ pub enum Own {
     Executor,
 }
 
-/// What is done with files.
+/// An operation on files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Files {
-    /// Lists a folder.
+    /// Lists a directory.
     Browse,
-    /// Reads a piece.
+    /// Reads part of a file.
     Read,
-    /// Sends all of one.
+    /// Downloads a whole file.
     Download,
-    /// Lists which folders there are.
+    /// Lists the virtual paths.
     Debug,
 }
 
-/// What answers a request to our own API, on a master.
+/// An endpoint of the native API on a master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ours {
     /// The caller's identity and permissions.
     Session,
-    /// What the ledger did.
+    /// The ledger's events.
     Events,
     /// Agents.
     Agents,
@@ -215,7 +215,7 @@ pub enum Ours {
     Agent(String),
     /// All agents by site, in a compact form.
     AgentMap,
-    /// Order something of an agent.
+    /// Change the state of an agent.
     AgentOrder(AgentVerb, String),
     /// End the wait for agents that disconnected together.
     EndWait,
@@ -229,15 +229,15 @@ pub enum Ours {
     Rebalance,
     /// Certificates, tokens, secrets, the audit log and scheduled backups.
     Security(SecurityRoute),
-    /// When machines are away.
+    /// The maintenance schedule.
     Maintenance,
-    /// Order something of a machine.
+    /// Change the maintenance state of a machine.
     Maintain(MachineVerb, String),
     /// Frameworks.
     Frameworks,
     /// Remove a framework with its tasks.
     Teardown(String),
-    /// What Prometheus can scrape.
+    /// The scrape targets for Prometheus.
     Targets,
     /// The published ports.
     Published,
@@ -253,17 +253,17 @@ pub enum Ours {
     Tasks,
     /// One task.
     Task(String),
-    /// The life of a task.
+    /// The history of a task.
     Timeline(String),
-    /// What a task wrote.
+    /// The logs of a task.
     TaskLogs(String),
     /// The access log of a service.
     AccessLog(String),
-    /// What a folder of a task's sandbox has.
+    /// A directory listing of a task's sandbox.
     TaskFiles(String),
     /// A file of a task's sandbox.
     TaskFile(String),
-    /// What one task uses, or all of them.
+    /// The resource usage of one task, or of all tasks.
     Usage(Option<String>),
     /// The past usage of an agent's host.
     AgentHistory(String),
@@ -283,7 +283,7 @@ pub enum Ours {
     Resolve,
     /// The names of services and jobs.
     Names,
-    /// End a task.
+    /// Kill a task.
     TaskKill(String),
     /// Jobs.
     Jobs,
@@ -291,25 +291,25 @@ pub enum Ours {
     JobGraph,
     /// Pause all jobs, or resume them.
     PauseJobs(shoal_api::job::Switch),
-    /// When a job is due, and what became of its runs.
+    /// The schedule and the runs of a job.
     JobRuns(String),
-    /// Order something of a job.
+    /// Perform an action on a job.
     JobOrder(JobVerb, String),
     /// Create a run.
     Runs,
     /// One run.
     Run(String),
-    /// End a run.
+    /// Kill a run.
     RunKill(String),
     /// Roles.
     Roles,
-    /// Give a role a weight.
+    /// Set the weight of a role.
     RoleWeight(String),
-    /// Give a role a quota, or take it away.
+    /// Set or remove the quota of a role.
     RoleQuota(String),
     /// Deployments of services.
     Deployments(Deployments),
-    /// Why a framework gets no offers, a task waits, or a service is not as it should be.
+    /// Why a framework gets no offers, a task is pending, or a service is not in its desired state.
     Why(String),
     /// What would happen without the machines that these selectors name.
     Loss(String),
@@ -325,11 +325,11 @@ pub enum Ours {
     Images(ImageRoute),
     /// The quorum.
     Quorum,
-    /// Take a master out.
+    /// Remove a master from the quorum.
     QuorumRemove,
-    /// Hand leadership over.
+    /// Transfer the leadership.
     QuorumTransfer,
-    /// Give a spare a vote.
+    /// Promote a spare to a voter.
     QuorumPromote,
     /// The format level, and the version of each node.
     Upgrade,

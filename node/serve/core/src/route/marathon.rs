@@ -1,17 +1,17 @@
 //! The endpoints of Marathon.
 
-/// What of Marathon answers a path.
+/// A Marathon endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Marathon {
-    /// Whether it is there.
+    /// The liveness check.
     Ping,
-    /// What it is.
+    /// Information about the server.
     Info,
-    /// Who leads.
+    /// The current leader.
     Leader,
-    /// Extensions, of which there are none.
+    /// The list of plugins, which is always empty.
     Plugins,
-    /// What happens.
+    /// The event stream.
     Events,
     /// All apps.
     Apps,
@@ -23,57 +23,57 @@ pub enum Marathon {
     Restart(String),
     /// The tasks of an app.
     AppTasks(String),
-    /// One of them.
+    /// One task of an app.
     AppTask(String, String),
     /// The versions of an app.
     Versions(String),
-    /// One of them.
+    /// One version of an app.
     Version(String, String),
     /// A group; the root has an empty path.
     Group(String),
-    /// The apps of a group, those of the groups in it, too.
+    /// The apps of a group and its subgroups.
     GroupApps(String),
     /// The versions of a group.
     GroupVersions(String),
-    /// One of them.
+    /// One version of a group.
     GroupVersion(String, String),
-    /// What of pods is meant.
+    /// A pod endpoint.
     Pods(Pods),
     /// All tasks.
     Tasks,
-    /// End tasks of any apps.
+    /// Kill tasks of any apps.
     TasksDelete,
     /// All deployments.
     Deployments,
-    /// One of them.
+    /// One deployment.
     Deployment(String),
-    /// What waits.
+    /// The launch queue.
     Queue,
-    /// Wait no longer.
+    /// Reset the launch delay of an app.
     QueueDelay(String),
 }
 
-/// What of pods answers a path.
+/// A Marathon endpoint for pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pods {
     /// All definitions.
     All,
-    /// How all of them are.
+    /// The status of all pods.
     Statuses,
     /// One definition.
     One(String),
-    /// How one of them is.
+    /// The status of one pod.
     Status(String),
-    /// The versions of one.
+    /// The versions of a pod.
     Versions(String),
-    /// One of these.
+    /// One version of a pod.
     Version(String, String),
-    /// The instances of one.
+    /// The instances of a pod.
     Instances(String),
-    /// One of these.
+    /// One instance of a pod.
     Instance(String, String),
-    /// Replace all instances. Ours, as is the next one: Marathon has neither.
+    /// Replace all instances. This is a Shoal extension.
     Restart(String),
-    /// Have another number of instances, and else the same definition.
+    /// Change only the number of instances. This is a Shoal extension.
     Scale(String),
 }

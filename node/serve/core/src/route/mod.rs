@@ -198,7 +198,7 @@ fn is_like(pattern: &str, path: &str) -> bool {
     start.map_or(path == pattern, |start| path.starts_with(start))
 }
 
-/// The shortest texts that fill the one or two placeholders of a pattern. Missing ones are empty.
+/// The shortest strings that fill the one or two placeholders of a pattern. Missing ones are empty.
 fn capture<'a>(pattern: &str, path: &'a str) -> Option<[&'a str; 2]> {
     let Some((literal, rest)) = pattern.split_once('{') else {
         return (pattern == path).then_some(["", ""]);

@@ -1,30 +1,31 @@
-//! What operators order by paths that say how: of agents, machines and deployments.
+//! The actions that a path can select: on agents, machines, deployments, members, jobs, volumes and
+//! images.
 
 use shoal_builtin::services::Steer;
 
-/// What is ordered of an agent.
+/// An action on an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AgentVerb {
-    /// It will never come back.
+    /// Marks it as permanently gone.
     Gone,
-    /// It takes no new work, and its tasks end.
+    /// Stops placing tasks on it, and kills its tasks.
     Drain,
-    /// It takes no new work.
+    /// Stops placing tasks on it.
     Deactivate,
-    /// It takes new work again.
+    /// Resumes placing tasks on it.
     Reactivate,
 }
 
-/// What is ordered of a machine.
+/// A maintenance action on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MachineVerb {
-    /// It is planned to be away.
+    /// Schedules maintenance.
     Schedule,
-    /// It is not, after all.
+    /// Cancels scheduled maintenance.
     Cancel,
-    /// It is away.
+    /// Starts maintenance.
     Down,
-    /// It is back.
+    /// Ends maintenance.
     Up,
 }
 
@@ -46,20 +47,20 @@ pub enum RebootRoute {
     Status,
     /// Start one.
     Start,
-    /// End its pause.
+    /// Resume it.
     Resume,
     /// Reboot no further machine.
     Cancel,
 }
 
-/// What is asked of deployments.
+/// A request about deployments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deployments {
-    /// How all are.
+    /// The status of all deployments.
     List,
-    /// How one is.
+    /// The status of one deployment.
     One(String),
-    /// How services are that change their number of instances without any.
+    /// The status of services that scale without a deployment.
     Scaling,
     /// The recent requests to a service.
     Traffic(String),
@@ -69,34 +70,34 @@ pub enum Deployments {
     History(String),
     /// The stored definition of one service.
     Definition(String),
-    /// Have one stand still, or go on.
+    /// Pause or resume a deployment.
     Steer(Steer, String),
 }
 
-/// What answers a request about members.
+/// A request about members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Members {
-    /// All of them.
+    /// Lists all members.
     List,
     /// This node.
     Own,
-    /// What happens among them, as a stream.
+    /// The stream of membership events.
     Stream,
-    /// How far apart two members are.
+    /// The estimated round-trip time between two members.
     Distance,
-    /// Join through others.
+    /// Join the cluster through other members.
     Join,
-    /// This node leaves, and ends.
+    /// Make this node leave the cluster and stop.
     Leave,
-    /// Take a member that failed off the list.
+    /// Remove a failed member from the list.
     Remove,
     /// Change this node's tags.
     Tags,
-    /// Tell everyone an event.
+    /// Broadcast a user event.
     Event,
-    /// Ask, and gather the answers.
+    /// Broadcast a query, and collect the responses.
     Query,
-    /// Ask everyone for a sign of life.
+    /// Probe all members.
     Reachability,
 }
 
@@ -138,18 +139,18 @@ pub enum TrashRoute {
     RemoveNamed(String),
 }
 
-/// What is ordered of a job.
+/// An action on a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobVerb {
-    /// It runs now, whatever its schedule says.
+    /// Runs it now, regardless of its schedule.
     Run,
-    /// Times that are over are made up for.
+    /// Runs it for scheduled times in the past.
     Backfill,
-    /// A run begins again.
+    /// Repeats a run.
     Rerun,
-    /// It runs at its times.
+    /// Enables its schedule.
     Enable,
-    /// It is kept, and does not.
+    /// Disables its schedule, and keeps the job.
     Disable,
     /// Kills its unfinished runs.
     Kill,
