@@ -1,4 +1,4 @@
-//! Replies that carry a file or a piece of one, for sandboxes and for the node's log.
+//! Responses that carry all or part of a file, for sandboxes and for the node's log.
 
 use std::fs::File;
 use std::io;
@@ -19,7 +19,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::limits;
 
-/// What cannot be shown.
+/// The error response for a file that cannot be read.
 pub fn failed(fault: &FileFault) -> Reply {
     match fault {
         FileFault::NotFound => reply::empty_text(StatusCode::NOT_FOUND),
@@ -60,10 +60,10 @@ pub async fn read_with<F: Future<Output = Result<Piece, FileFault>>>(
     }
 }
 
-/// A number of the query that is not negative; none, or -1, is `None`.
+/// Parses a non-negative query parameter. A missing one, or -1, is `None`.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The reason why it is invalid.
 pub fn position(asked: Option<&str>, name: &str) -> Result<Option<u64>, String> {
     let Some(text) = query(asked, name) else {
         return Ok(None);
@@ -81,8 +81,8 @@ pub fn position(asked: Option<&str>, name: &str) -> Result<Option<u64>, String> 
     }
 }
 
-/// The text of a piece. A character that is cut off at its end is left for the next piece, as readers
-/// go on from the length of what they got; other bytes that are no text are replaced.
+/// Decodes a chunk as UTF-8. A truncated character at the end is left for the next chunk, because
+/// clients advance by the length that they received. Other invalid bytes are replaced.
 pub fn text(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Err(error) if error.error_len().is_none() && error.valid_up_to() > 0 => {
@@ -124,7 +124,7 @@ pub async fn send_file(
     reply
 }
 
-/// The header that names a file; what a header cannot hold is replaced.
+/// The `Content-Disposition` header for a file. Characters that a header cannot hold are replaced.
 pub fn attachment(name: &str) -> HeaderValue {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-+".contains(c);
     let text = match name.chars().all(plain) {
@@ -141,7 +141,7 @@ pub fn attachment(name: &str) -> HeaderValue {
     HeaderValue::from_str(&text).expect("only characters of headers are left")
 }
 
-/// Sends so many bytes; a file that became shorter meanwhile ends the connection.
+/// Sends `size` bytes. If the file has shrunk meanwhile, the connection is closed.
 async fn send(file: File, size: u64, pieces: mpsc::Sender<Bytes>, _held: OwnedSemaphorePermit) {
     let file = Arc::new(file);
     let mut offset = 0;

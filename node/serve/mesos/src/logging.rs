@@ -1,6 +1,6 @@
-//! `/logging/toggle` of Mesos, and its calls GET_LOGGING_LEVEL and SET_LOGGING_LEVEL: how much the asked node logs.
+//! The node's log level: `/logging/toggle`, GET_LOGGING_LEVEL and SET_LOGGING_LEVEL of Mesos.
 //!
-//! Source: libprocess; the texts are those that it answers with.
+//! Source: libprocess, including the response messages.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_mesos::proto::v1::DurationInfo;
 use shoal_serve_core::state::Api;
 
-/// `/logging/toggle`: tells the level, or sets it for a while.
+/// `/logging/toggle`: returns the level, or sets it temporarily.
 pub fn toggle(api: &Api, caller: &Caller, asked: Option<&str>) -> Reply {
     let (level, time) = match (query(asked, "level"), query(asked, "duration")) {
         (None, None) => return reply::text(StatusCode::OK, format!("{}\n", level())),
@@ -42,7 +42,7 @@ pub fn toggle(api: &Api, caller: &Caller, asked: Option<&str>) -> Reply {
     }
 }
 
-/// The level: 0 unless somebody set another one.
+/// The current level. The default is 0.
 pub fn level() -> u32 {
     Log::of_process().map_or(0, Log::level)
 }

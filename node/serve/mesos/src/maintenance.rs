@@ -98,7 +98,7 @@ async fn ask(master: &Mailbox, order: Result<MaintenanceOrder, String>) -> Reply
     }
 }
 
-/// The schedule, for whoever may see it.
+/// The schedule, if the caller may see it.
 pub fn schedule(state: &State, sight: &Sight) -> Schedule {
     if !sight.sees_all(List::GetMaintenanceSchedules) {
         return Schedule::default();
@@ -106,7 +106,7 @@ pub fn schedule(state: &State, sight: &Sight) -> Schedule {
     maintenance::schedule(&state.offers.windows())
 }
 
-/// Where the maintenance of each machine of the schedule stands, for whoever may see it.
+/// The maintenance status of each scheduled machine, if the caller may see it.
 pub fn status(state: &State, sight: &Sight) -> ClusterStatus {
     if !sight.sees_all(List::GetMaintenanceStatuses) {
         return ClusterStatus::default();

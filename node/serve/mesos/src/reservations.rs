@@ -1,4 +1,4 @@
-//! Mesos' endpoints of version 0 about reservations and volumes: forms that stand for calls of the
+//! The Mesos v0 endpoints for reservations and volumes. Each form is translated to a call of the
 //! operator API.
 
 use std::sync::Arc;

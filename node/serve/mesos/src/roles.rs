@@ -1,4 +1,5 @@
-//! Mesos' endpoints of version 0 about roles, `/weights` and `/quota`, and how a change of them is answered.
+//! The Mesos v0 endpoints for roles, `/weights` and `/quota`, and the responses to changes of
+//! roles.
 
 use std::sync::Arc;
 
@@ -48,10 +49,10 @@ pub async fn weights(
     }
 }
 
-/// The body of a request that changes what a list rules.
+/// Checks the ACL `list`, and reads the request's body.
 ///
 /// # Errors
-/// The caller may not do that, or there is no such body.
+/// The caller is not authorized, or the body cannot be read.
 pub async fn change(
     api: &Api,
     caller: &Caller,
@@ -102,12 +103,12 @@ pub async fn quota(
     }
 }
 
-/// What an operator says of roles.
+/// An operator's change to roles.
 #[derive(Debug)]
 enum Change {
-    /// They have these weights.
+    /// Sets weights.
     Weights(Vec<(Role, Weight)>),
-    /// They have other quotas.
+    /// Changes quotas.
     Quotas(QuotaChange),
 }
 
@@ -123,7 +124,7 @@ fn no_quota(role: Role) -> Change {
     Change::Quotas(QuotaChange::Remove { role })
 }
 
-/// Whose quota a path names: what follows `quota/`, slashes included.
+/// Parses the role whose quota is removed: the rest of the path after `quota/`, including slashes.
 fn remove_quota(path: &str) -> Result<Change, String> {
     let own = path.trim_matches('/');
     let own = own
@@ -138,7 +139,7 @@ fn remove_quota(path: &str) -> Result<Change, String> {
              {tokens} tokens"
         ));
     };
-    // What is no role has no quota either.
+    // An invalid role name is treated as a role without a quota.
     let name = shoal_http::query::decode(name).unwrap_or_else(|| name.to_owned());
     Role::new(&name).map(no_quota).map_err(|_| {
         format!("Failed to remove quota for path '{path}': Role '{name}' has no quota set")

@@ -1,7 +1,7 @@
-//! `/files/browse`, `read`, `download` and `debug` of a master, LIST_FILES and READ_FILE: what tasks wrote to
-//! standard output and error, fetched from their agents over their sessions, wherever these are.
+//! `/files/browse`, `read`, `download` and `debug`, LIST_FILES and READ_FILE on a master. They
+//! serve the standard output and error of tasks, fetched over the agents' sessions with any master.
 //!
-//! Nothing else of a sandbox is relayed: whoever wants more asks the agent, which shows all of it.
+//! No other sandbox file is relayed. The agent's own endpoints serve the whole sandbox.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,15 +37,15 @@ use crate::limits;
 use crate::node_log::{self, NodeLog, OF_MASTER};
 use crate::v1::message;
 
-/// What is relayed of a sandbox.
+/// The sandbox files that are relayed.
 const FILES: [&str; 2] = ["stderr", "stdout"];
 
-/// A path in the tree of a master.
+/// A path in a master's virtual file tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Place {
     framework: FrameworkId,
     task: TaskId,
-    /// The sandbox itself has none.
+    /// `None` for the sandbox directory itself.
     file: Option<&'static str>,
 }
 
@@ -70,14 +70,14 @@ impl Place {
     }
 }
 
-/// Why nothing can be shown.
+/// Why a path cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fault {
-    /// There is no such place.
+    /// The path does not exist.
     Nowhere,
-    /// The sandbox is there without this file: its task has written nothing so far.
+    /// The sandbox exists without this file, because its task has no output yet.
     NotWritten,
-    /// It is the sandbox itself.
+    /// The path is the sandbox directory itself.
     NotAFile,
     /// It cannot be read.
     Unreadable(String),
@@ -98,7 +98,7 @@ impl Fault {
     }
 }
 
-/// Who looks, and by which master.
+/// A caller, and the master that serves it.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     api: &'a Arc<Api>,
@@ -196,7 +196,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The place that a path names, if the caller may look there.
+    /// Resolves a path, if the caller may read it.
     async fn place(self, path: &str) -> Result<Place, Box<Reply>> {
         let place = Place::of(path).ok_or_else(|| Box::new(Fault::Nowhere.reply()))?;
         let policy = &self.api.policy;
@@ -214,7 +214,7 @@ impl<'a> Reader<'a> {
         Ok(place)
     }
 
-    /// The files of a sandbox with their sizes; of a file nothing, as in Mesos.
+    /// The files of a sandbox with their sizes. For a file the list is empty, as in Mesos.
     async fn sizes(self, place: &Place) -> Result<Vec<(String, u64)>, Fault> {
         let mut found = Vec::new();
         for file in FILES {
@@ -293,7 +293,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A whole file, as long as it is now.
+    /// Sends a whole file, up to its current length.
     async fn download(self, place: &Place) -> Reply {
         let Ok(held) = Arc::clone(&self.api.downloads).try_acquire_owned() else {
             let why = "Too many downloads are in progress; retry in a moment";
@@ -322,7 +322,7 @@ impl<'a> Reader<'a> {
         reply
     }
 
-    /// The sandboxes of tasks that have not ended, each with the agent that has it.
+    /// The sandboxes of non-terminal tasks, each with its agent.
     async fn debug(self, asked: Option<&str>) -> Reply {
         let callback = match listing::callback(asked) {
             Ok(callback) => callback,
@@ -340,7 +340,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A file on its way to a client.
+/// A download in progress.
 struct Sending {
     api: Arc<Api>,
     caller: Caller,
@@ -349,7 +349,7 @@ struct Sending {
 }
 
 impl Sending {
-    /// Sends as much as the file had at first; one that cannot be read on ends the connection.
+    /// Sends the file up to its initial length. A read error closes the connection.
     async fn send(
         self,
         first: FilePiece,

@@ -1,7 +1,7 @@
-//! Mesos' v1 scheduler API: calls become requests to the machine, notices become records.
+//! The Mesos v1 scheduler API. It turns calls into requests to the master's state machine, and
+//! notices into records.
 //!
-//! What deliberately does not live here: the messages and their rules (`shoal-mesos`), and what a call
-//! does (the ledger).
+//! `shoal-mesos` defines and validates the messages, and the ledger applies the calls.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -103,9 +103,10 @@ fn unavailable(why: &str) -> Reply {
     refused(&Refusal::Unavailable(why.to_owned()))
 }
 
-/// Anything but a subscription, at the rate of its framework's principal. Beyond that nothing is done,
-/// and the framework's stream ends with an ERROR, where it is held here. Who does not name that stream
-/// uses up nothing of the rate: it is refused all the same.
+/// Handles a call other than SUBSCRIBE, within the rate limit of its framework's principal. A call
+/// over the limit is dropped, and the framework's stream ends with an ERROR if this master holds
+/// it. A call that does not name that stream does not count against the limit, because it is
+/// rejected anyway.
 async fn limited(
     api: &Api,
     caller: &Caller,
@@ -133,12 +134,12 @@ async fn limited(
     ask(api, caller, master, named, received, local).await
 }
 
-/// The stream that a call says it belongs to.
+/// The stream id in a call's headers.
 fn named_stream(headers: &HeaderMap) -> Option<StreamId> {
     headers.get(&STREAM_ID)?.to_str().ok()?.parse().ok()
 }
 
-/// Counts what is in no event of the ledger, of a framework that is there.
+/// Counts an action of an existing framework that produces no ledger event.
 fn note(api: &Api, framework: &str, activity: Option<Activity>) {
     if let Some(activity) = activity
         && let Ok(id) = FrameworkId::new(framework)
@@ -147,7 +148,7 @@ fn note(api: &Api, framework: &str, activity: Option<Activity>) {
     }
 }
 
-/// Anything but a subscription.
+/// Handles a call other than SUBSCRIBE.
 async fn ask(
     api: &Api,
     caller: &Caller,
@@ -158,8 +159,8 @@ async fn ask(
 ) -> Reply {
     let framework: Arc<str> = Arc::from(received.framework());
     let activity = Activity::of_call(received.kind());
-    // A well-formed stream is taken at its word here, and held against the ledger by the machine. Who proved
-    // to be somebody is held against the framework's principal, which only the ledger knows.
+    // A well-formed stream id is trusted here, and the state machine checks it against the ledger.
+    // An authenticated caller must match the framework's principal, which only the ledger has.
     let standing = match named.filter(|_| caller.principal.is_none()) {
         Some(stream) => Some(Standing {
             principal: None,
@@ -191,7 +192,7 @@ async fn ask(
         done = StatusCode::OK;
     }
     if api.policy.restricts(caller) {
-        // Nothing is passed on that was not asked about.
+        // No operation may be forwarded without authorization.
         let view = match current(master).await {
             Ok(view) => view,
             Err(refusal) => return refused(&refusal),
@@ -218,15 +219,15 @@ async fn ask(
     }
 }
 
-/// The ledger, current.
+/// A current view of the ledger.
 async fn current(master: &Mailbox) -> Result<View, Refusal> {
     let no_leader = "No leader can be reached at the moment";
     let view = shoal_serve_core::listing::read(master, no_leader).await;
     view.map_err(Refusal::Unavailable)
 }
 
-/// Whether an update leaves alone what stays, as far as the ledger cannot read it. A call on another
-/// stream is the ledger's to refuse.
+/// Checks that an update keeps the immutable fields that the ledger cannot parse. The ledger itself
+/// rejects a call on the wrong stream.
 async fn leaves_alone(
     master: &Mailbox,
     call: &FrameworkCall,
@@ -279,13 +280,13 @@ fn refused_by_ledger(refusal: &Refused, stream: String, framework: &str) -> Repl
     })
 }
 
-/// A subscription that is refused: 200, one ERROR, the end.
+/// The response to a rejected subscription: status 200 and a stream with one ERROR event.
 fn told_off(codec: Codec, why: &str) -> Reply {
     let (pieces, body) = mpsc::channel(1);
     pieces
         .try_send(refusal(why, codec))
         .expect("a new channel has room");
-    // A subscription that came to nothing has an id in its head all the same, as in Mesos.
+    // As in Mesos, the response to a rejected subscription still has a stream id.
     let stream = StreamId(shoal_host::entropy::draw().unwrap_or_default());
     let mut reply = streamed(codec, stream, body);
     reply.extensions_mut().insert(audit::Rejected);
@@ -301,7 +302,8 @@ fn streamed(codec: Codec, stream: StreamId, pieces: mpsc::Receiver<Bytes>) -> Re
     reply
 }
 
-/// Opens a stream in a task of its own, which outlives this call and tells the machine its end.
+/// Opens a stream in a separate task, which outlives this call and notifies the state machine when
+/// the stream ends.
 async fn subscribe(
     api: &Arc<Api>,
     master: &Mailbox,
@@ -378,7 +380,7 @@ async fn carry(
             tracing::info!(%framework, "a framework's stream ended");
         }
         Ok(Err(refused)) => {
-            // A client that is gone misses nothing.
+            // The client may have disconnected, which is harmless.
             drop(head.send(match refused.is_event() {
                 true => told_off(codec, &refused.to_string()),
                 false => unavailable(&refused.to_string()),
@@ -389,7 +391,7 @@ async fn carry(
     master.send(Mail::StreamClosed(conn)).await;
 }
 
-/// What events tell besides the notice: this master, and where agents are.
+/// The data that events need besides the notice: this master's info and the addresses of agents.
 struct Around {
     master: Master,
     addresses: BTreeMap<AgentId, IpAddr>,
@@ -417,7 +419,7 @@ fn addresses(view: &View) -> BTreeMap<AgentId, IpAddr> {
         .collect()
 }
 
-/// Writes a framework's notices until either side is gone.
+/// Writes a framework's notices until either side closes.
 async fn pump(
     mut notices: Inbound<Notice>,
     master: &Mailbox,
@@ -435,7 +437,7 @@ async fn pump(
             () = give_up.notified() => return,
             () = ending.told.notified() => {
                 let why = ending.why.get().map_or("", String::as_str);
-                // A client that does not read is cut off without a word.
+                // A client that does not read is disconnected without an error event.
                 if pieces.try_send(refusal(why, audience.codec)).is_ok() {
                     note(api, framework, Some(Activity::Error));
                 }
@@ -452,7 +454,7 @@ async fn pump(
             continue;
         };
         tokio::select! {
-            // A client that does not read holds up its own stream only.
+            // A client that does not read blocks only its own stream.
             sent = pieces.send(bytes) => if sent.is_err() { return },
             () = give_up.notified() => return,
         }

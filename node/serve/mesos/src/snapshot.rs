@@ -1,7 +1,8 @@
-//! `/metrics/snapshot`: the metrics that Mesos' tools read, by Mesos' names, as one flat object.
+//! `/metrics/snapshot`: the metrics that Mesos tools read, under their Mesos names, as one flat
+//! object.
 //!
-//! Numbers come from one moment of the ledger. What every Mesos has and nothing here stands for is zero; the rest
-//! is left out.
+//! The values come from one view of the ledger. Metrics that every Mesos has but that have no
+//! equivalent here are zero. The others are omitted.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +25,7 @@ use shoal_serve_core::state::Api;
 /// Names and values, in order of name.
 pub type Snapshot = Vec<(String, f64)>;
 
-/// What is counted by amount.
+/// The scalar resources that have metrics.
 const AMOUNTS: [&str; 4] = ["cpus", "disk", "gpus", "mem"];
 
 /// Answers on a master.
@@ -39,10 +40,10 @@ pub async fn answer(api: &Arc<Api>, master: &Mailbox, asked: Option<&str>) -> Re
     }
 }
 
-/// Of a master at one moment, counted aside.
+/// Computes a master's metrics from one view, on a blocking thread.
 ///
 /// # Errors
-/// 503: the thread that counts is gone.
+/// 503: that thread has failed.
 pub async fn of_master(
     api: &Arc<Api>,
     master: &Mailbox,
@@ -61,7 +62,8 @@ pub async fn of_master(
     })
 }
 
-/// A snapshot as JSON. Nothing here takes so long that a `timeout` would matter: it only has to be one.
+/// A snapshot as JSON. The parameter `timeout` is validated but unused, because nothing here is
+/// slow.
 pub fn document(snapshot: &Snapshot, asked: Option<&str>) -> Reply {
     if let Some(timeout) = query(asked, "timeout")
         && let Err(why) = shoal_mesos::duration::parse(&timeout)
@@ -117,8 +119,8 @@ fn counted(api: &Api, view: &View, filters: &BTreeMap<Role, usize>) -> Snapshot 
     found.into_iter().collect()
 }
 
-/// What Mesos' readers miss where it is absent, and take for zero then: queues of its libraries, its registrar, and
-/// messages that nobody sends here.
+/// Metrics that Mesos tools expect, and that are reported as zero: the queues of its libraries, its
+/// registrar, and messages that Shoal never sends.
 const WITHOUT_COUNTERPART: [&str; 28] = [
     "allocator/event_queue_dispatches",
     "allocator/mesos/event_queue_dispatches",
@@ -150,8 +152,8 @@ const WITHOUT_COUNTERPART: [&str; 28] = [
     "registrar/state_fetch_ms",
 ];
 
-/// How long things take, in milliseconds. What Mesos' registrar stores is a batch of the log here; the allocator is
-/// not timed by itself.
+/// Adds the latencies, in milliseconds. A batch of the Raft log counts as a store of the Mesos
+/// registrar. The allocator is not timed separately.
 fn durations(allocations: f64, found: &mut BTreeMap<String, f64>) {
     let stored = Spread::of(&catalogue::DISK_SECONDS);
     let timed = "allocator/mesos/allocation_run";
@@ -167,13 +169,13 @@ fn durations(allocations: f64, found: &mut BTreeMap<String, f64>) {
     for (name, seconds) in stored.parts {
         found.insert(format!("registrar/state_store_ms/{name}"), seconds * 1e3);
         if name == "p50" {
-            // The last one, in Mesos.
+            // In Mesos, this is the latest value.
             found.insert("registrar/state_store_ms".to_owned(), seconds * 1e3);
         }
     }
 }
 
-/// How long the node runs, in seconds.
+/// The node's uptime in seconds.
 pub fn uptime(api: &Api) -> f64 {
     (clock::calendar().as_seconds() - api.board.started().as_seconds()).max(0.0)
 }
@@ -181,13 +183,13 @@ pub fn uptime(api: &Api) -> f64 {
 /// Which of the resources are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// Those that stay with whoever holds them.
+    /// Non-revocable resources.
     Lasting,
-    /// Those that can be taken back.
+    /// Revocable resources.
     Revocable,
 }
 
-/// Total, used and their share, per part and kind of resources.
+/// Adds the total, the used amount and their ratio, for each part and resource name.
 pub fn push_amounts(
     prefix: &str,
     total: impl Fn(Part, &str) -> f64,
@@ -196,7 +198,7 @@ pub fn push_amounts(
 ) {
     for (part, word) in [(Part::Lasting, ""), (Part::Revocable, "revocable_")] {
         for name in AMOUNTS {
-            // The sum of nothing is a negative zero.
+            // An empty sum is negative zero. Adding zero normalizes it.
             let (total, used) = (total(part, name) + 0.0, used(part, name) + 0.0);
             let share = if total > 0.0 { used / total } else { 0.0 };
             let kinds = [("total", total), ("used", used), ("percent", share)];
@@ -207,7 +209,7 @@ pub fn push_amounts(
     }
 }
 
-/// How much of a scalar there is.
+/// The amount of a scalar resource.
 pub fn scalar(part: Part, resources: &Resources, name: &str) -> f64 {
     let own = |resource: &&Resource| resource.is_revocable() == (part == Part::Revocable);
     let own = resources.named(name).filter(own);
@@ -285,7 +287,7 @@ fn frameworks(state: &State, found: &mut BTreeMap<String, f64>) {
     }
 }
 
-/// What the allocator shares out, in all and by role.
+/// Adds the allocator's metrics, in total and by role.
 fn allocator(state: &State, found: &mut BTreeMap<String, f64>) {
     let moment = Moment::of_rows(state);
     let roles = role_entries(&moment);
@@ -334,7 +336,7 @@ fn allocator(state: &State, found: &mut BTreeMap<String, f64>) {
     }
 }
 
-/// Tasks that have not ended, by state; and those that have, as far as they are remembered.
+/// Adds the task counts by state. Terminal states count only the tasks that the ledger retains.
 fn tasks(state: &State, found: &mut BTreeMap<String, f64>) {
     let mut counts: BTreeMap<TaskState, u64> = BTreeMap::new();
     for task in state.offers.tasks() {
@@ -349,7 +351,7 @@ fn tasks(state: &State, found: &mut BTreeMap<String, f64>) {
     }
 }
 
-/// What each framework has, as far as the ledger knows that at any time.
+/// Adds the metrics of each framework that can be computed from the ledger's current state.
 fn by_framework(state: &State, found: &mut BTreeMap<String, f64>) {
     let mut counts: BTreeMap<(&FrameworkId, TaskState), u64> = BTreeMap::new();
     for task in state.offers.tasks() {
@@ -385,7 +387,8 @@ fn by_framework(state: &State, found: &mut BTreeMap<String, f64>) {
     }
 }
 
-/// What each framework did and was told, by name, and how many calls came from each principal.
+/// Adds the counts of each framework's calls and events by type, and the number of calls from each
+/// principal.
 fn conduct(
     state: &State,
     counts: impl Fn(&FrameworkId) -> Vec<(String, u64)>,
@@ -419,12 +422,12 @@ fn with_completed(
     current.chain(completed.map(|(id, row)| (id, &*row.info, None)))
 }
 
-/// What the metrics of a framework begin with.
+/// The prefix of a framework's metric names.
 fn prefix(id: &FrameworkId, info: &FrameworkInfo) -> String {
     format!("master/frameworks/{}/{id}", encoded(&info.name))
 }
 
-/// A name as a part of a metric's name. Source: libprocess.
+/// Encodes a name for use in a metric name. Source: libprocess.
 fn encoded(name: &str) -> String {
     let mut text = String::with_capacity(name.len());
     for byte in name.bytes() {
@@ -452,7 +455,7 @@ const STATES: [(TaskState, &str); 13] = [
     (TaskState::GoneByOperator, "gone_by_operator"),
 ];
 
-/// `/system/stats.json`: the same by older names.
+/// `/system/stats.json`: the system metrics under their older names.
 pub fn stats() -> String {
     let mut found = BTreeMap::new();
     system(&mut found);
@@ -468,7 +471,7 @@ pub fn stats() -> String {
     serde_json::to_string(&stats).expect("names and numbers are JSON")
 }
 
-/// What the machine is doing; what the kernel does not tell is left out.
+/// Adds the host's system metrics. Values that the kernel does not provide are omitted.
 pub fn system(found: &mut BTreeMap<String, f64>) {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     found.insert("system/cpus_total".to_owned(), cpus as f64);

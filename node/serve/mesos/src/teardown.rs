@@ -1,4 +1,4 @@
-//! `POST /teardown` of Mesos' version 0: removes a framework for ever, with its tasks.
+//! `POST /teardown` of the Mesos v0 API: permanently removes a framework and its tasks.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use shoal_serve_core::responses::{self, not_allowed};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{authorization, listing};
 
-/// Answers the request; the texts are those of Mesos.
+/// Answers the request, with the messages of Mesos.
 pub async fn answer(
     api: &Arc<Api>,
     caller: &Caller,
@@ -36,7 +36,7 @@ pub async fn answer(
     }
 }
 
-/// Removes the framework of that id, also for the call TEARDOWN of version 1.
+/// Removes the framework with this id. It also serves the v1 call TEARDOWN.
 pub async fn remove(api: &Api, caller: &Caller, master: &Mailbox, framework: &str) -> Reply {
     let bad = |why: &str| reply::text(StatusCode::BAD_REQUEST, why);
     shoal_auth::audit::request::name_object(framework);

@@ -83,7 +83,8 @@ pub async fn answer(
     let writer = Arc::clone(api);
     if let Some(line) = line {
         let moment = async {
-            // Whoever had to wait takes the newest for all who wait behind.
+            // A request that had to wait reads the newest view, which also serves the requests
+            // behind it.
             let view = self::view(master).await?;
             Ok::<_, Box<Reply>>((view, room(api).await?))
         };
@@ -107,7 +108,7 @@ pub async fn answer(
     }
 }
 
-/// What is to be listed, of what, for whom.
+/// The parameters of a listing request, and the caller's visibility filter.
 struct Asked {
     listing: Listing,
     sight: Sight,
@@ -116,7 +117,7 @@ struct Asked {
     tasks: TaskQuery,
 }
 
-/// Writes a listing of one moment.
+/// Writes a listing of one view of the ledger.
 fn write(api: &Api, view: &View, asked: &Asked, sink: &mut dyn FnMut(Bytes)) {
     let Asked { listing, sight, .. } = asked;
     let source = match listing {

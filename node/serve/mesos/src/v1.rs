@@ -1,4 +1,4 @@
-//! What the endpoints of version 1 of Mesos' API share: the head of a request, and refusals.
+//! What the endpoints of the Mesos v1 API share: request headers and error responses.
 
 use std::borrow::Cow;
 
@@ -43,7 +43,7 @@ pub async fn read_call(headers: &HeaderMap, incoming: Incoming) -> Result<Bytes,
     })
 }
 
-/// What of a request's head matters, as texts.
+/// The relevant headers of a request, as strings.
 #[derive(Debug)]
 pub struct Heading<'a> {
     method: &'a str,
@@ -54,7 +54,7 @@ pub struct Heading<'a> {
 }
 
 impl<'a> Heading<'a> {
-    /// Of a request.
+    /// Reads them from a request.
     pub fn of(parts: &'a http::request::Parts) -> Heading<'a> {
         let headers = &parts.headers;
         Heading {
@@ -66,13 +66,13 @@ impl<'a> Heading<'a> {
         }
     }
 
-    /// With who sent it.
+    /// Adds the caller's principal.
     pub fn by(mut self, caller: &'a Caller) -> Heading<'a> {
         self.principal = caller.principal.as_ref();
         self
     }
 
-    /// As the messages' crate wants it.
+    /// Converts them to the type that `shoal-mesos` takes.
     pub fn head(&self) -> Head<'_> {
         Head {
             method: self.method,
@@ -84,8 +84,8 @@ impl<'a> Heading<'a> {
     }
 }
 
-/// The value of a header. Several lines of it are one list, and what is no text is not absent: both
-/// are told apart from what they are not by whoever reads the value.
+/// The value of a header. Repeated lines are joined into one list. Invalid UTF-8 is replaced, so
+/// that the parser rejects such a value rather than treating it as absent.
 pub fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<Cow<'a, str>> {
     let mut lines = headers.get_all(name).into_iter();
     let first = String::from_utf8_lossy(lines.next()?.as_bytes());
@@ -95,7 +95,7 @@ pub fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<Cow<'a, str
     }))
 }
 
-/// A refusal as Mesos gives it.
+/// An error response in the format of Mesos.
 pub fn refused(refusal: &Refusal) -> Reply {
     let status = StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::BAD_REQUEST);
     let mut reply = reply::text(status, refusal.to_string());
@@ -106,7 +106,7 @@ pub fn refused(refusal: &Refusal) -> Reply {
     reply
 }
 
-/// A short answer.
+/// A response with one short message.
 pub fn message<M: Message>(codec: Codec, message: &M) -> Reply {
     reply::whole(StatusCode::OK, codec.media_type(), codec.encode(message))
 }

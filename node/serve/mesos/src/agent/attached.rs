@@ -1,4 +1,4 @@
-//! What goes in and out of containers within tasks, by connections of their callers.
+//! Streams the input and output of nested containers over their callers' connections.
 
 use std::sync::Arc;
 
@@ -24,12 +24,12 @@ use tokio::time::{Instant, interval_at, timeout};
 use super::containers::{self, By};
 use crate::{limits, v1};
 
-/// How messages of a stream are wanted.
+/// The header that selects the encoding of the messages in a response stream.
 pub const MESSAGE_ACCEPT: HeaderName = HeaderName::from_static("message-accept");
-/// How they are written.
+/// The header that names the encoding of the messages in a stream.
 const MESSAGE_CONTENT_TYPE: HeaderName = HeaderName::from_static("message-content-type");
 
-/// The answer that a container's output is.
+/// The response that streams a container's output.
 pub fn streamed(form: Form, output: mpsc::Receiver<Piece>) -> Reply {
     let (records, body) = mpsc::channel(limits::HTTP_STREAM_PIECES);
     tokio::spawn(pump(output, form.codec, records));
@@ -43,7 +43,7 @@ pub fn streamed(form: Form, output: mpsc::Receiver<Piece>) -> Reply {
     reply
 }
 
-/// Writes what a container writes as records, until either side is gone.
+/// Writes a container's output as records, until either side closes.
 async fn pump(mut output: mpsc::Receiver<Piece>, codec: Codec, records: mpsc::Sender<Bytes>) {
     let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
     loop {
@@ -71,7 +71,7 @@ fn text(status: StatusCode, why: impl Into<String>) -> Box<Reply> {
     Box::new(reply::text(status, why))
 }
 
-/// Answers a stream of input once it ends, or its container does.
+/// Handles an input stream, and responds when the stream or its container ends.
 pub async fn attach_input(by: &By<'_>, parts: &Parts, incoming: Incoming) -> Reply {
     match listen(by, parts, incoming).await {
         Ok(()) => reply::empty(StatusCode::OK),
@@ -111,7 +111,7 @@ async fn listen(by: &By<'_>, parts: &Parts, incoming: Incoming) -> Outcomes<()> 
     hand_on(records, codec, input_writer, container).await
 }
 
-/// Gives a container what comes, until nothing comes any more, or it has ended.
+/// Forwards input to a container, until the input ends or the container exits.
 async fn hand_on(
     mut records: Records,
     codec: Codec,
@@ -143,14 +143,14 @@ async fn hand_on(
     }
 }
 
-/// The records of a body, taken apart as they come.
+/// Splits a body into records as it arrives.
 struct Records {
     body: Incoming,
     decoder: Decoder,
 }
 
 impl Records {
-    /// The next one; none at the end. Safe to cancel.
+    /// The next record, or `None` at the end. It is safe to cancel.
     async fn next(&mut self) -> Outcomes<Option<Bytes>> {
         let broken = || text(StatusCode::BAD_REQUEST, BodyError::Broken.to_string());
         loop {
@@ -165,7 +165,7 @@ impl Records {
                 return Err(text(StatusCode::PAYLOAD_TOO_LARGE, why));
             }
             match self.body.frame().await {
-                // What is no data are trailers, which nobody here reads.
+                // Frames without data are trailers, which are ignored.
                 Some(Ok(frame)) => {
                     if let Ok(data) = frame.into_data() {
                         self.decoder.push(&data);

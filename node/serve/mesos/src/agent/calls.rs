@@ -1,4 +1,4 @@
-//! The calls of an agent's operator API: here those that read, and SET_LOGGING_LEVEL.
+//! The read-only calls of an agent's operator API, and SET_LOGGING_LEVEL.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ pub async fn answer(
     let of_messages = text(&parts.headers, &MESSAGE_ACCEPT);
     let form = Form::of(head.accept, of_messages.as_deref());
     let head = match &form {
-        // What only a stream can be is looked at once the call is known.
+        // A streaming `Accept` type is checked later, once the call's type is known.
         Ok(form) if form.records => Head {
             accept: None,
             ..head
@@ -96,7 +96,7 @@ pub async fn answer(
     }
 }
 
-/// What a call does, and to what, as far as its type says.
+/// The ACL action and object that a call of this type needs.
 fn wanted(kind: Type) -> Wanted {
     let list = match kind {
         Type::GetFlags => List::ViewFlags,
@@ -117,7 +117,8 @@ fn wanted(kind: Type) -> Wanted {
         | Type::GetTasks
         | Type::GetAgent
         | Type::GetResourceProviders
-        // Who may do something to containers is asked by their user; the others do nothing, whoever asks.
+        // Container calls are authorized later, by the container's user. The others have no effect
+        // for any caller.
         | Type::LaunchNestedContainer
         | Type::WaitNestedContainer
         | Type::KillNestedContainer
@@ -248,7 +249,7 @@ async fn of_files(
     }
 }
 
-/// Answers a call for a part of what the agent shows, as far as the caller sees it.
+/// Answers a call for a part of the agent's state, filtered by what the caller may see.
 async fn of_part(
     api: &Arc<Api>,
     window: &AgentHandle,
@@ -283,7 +284,7 @@ async fn of_part(
     }
 }
 
-/// Answers GET_CONTAINERS; with those within tasks, if they are wanted, too.
+/// Answers GET_CONTAINERS. It includes nested containers on request.
 async fn in_containers(
     api: &Arc<Api>,
     caller: &Caller,

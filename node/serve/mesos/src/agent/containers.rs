@@ -1,7 +1,8 @@
-//! Calls about containers within tasks, by operators and by executors.
+//! Calls for nested containers, from operators and executors.
 //!
-//! The lists are asked by the user of the task that a container is in. An executor that shows its token needs no list:
-//! it may do what it likes to containers within its own, as long as they can do no more than itself.
+//! The ACL object is the user of the container's task. An executor with its token needs no ACL. It
+//! has full control of the containers nested in its own, provided that they have no more privileges
+//! than the executor.
 
 use std::sync::Arc;
 
@@ -28,20 +29,20 @@ use shoal_serve_core::state::Api;
 use super::{attached, stopping};
 use crate::v1::{message, refused};
 
-/// What an agent says of a container that cannot be heard. Clients know it by this text. Source: Mesos.
+/// The error for a container that cannot be attached to. Clients match this string. Source: Mesos.
 const NOT_HEARD: &str = "I/O switchboard server was disabled for this container";
-/// What an executor is told that would get more by a container than it has.
+/// The error for an executor that would gain privileges through a nested container.
 const MORE: &str = "an executor can launch containers only as its own user, and without \
                     capabilities or limits of their own";
-/// The status of a container that ended nobody knows how.
+/// The status of a container whose exit status is unknown.
 const KILLED: u8 = 9;
 
-/// Who asks.
+/// The caller of a container call.
 pub struct By<'a> {
     pub api: &'a Arc<Api>,
     pub caller: &'a Caller,
     pub window: &'a AgentHandle,
-    /// What it shows if it is an executor.
+    /// The caller's token, if it is an executor.
     pub token: Option<Token>,
 }
 
@@ -57,7 +58,7 @@ pub async fn answer(by: &By<'_>, form: Form, path: &ContainerPath, call: Call) -
     answered.unwrap_or_else(|refusal| *refusal)
 }
 
-/// Which list rules a call, by the user of the task.
+/// The ACL that applies to a call. Its object is the task's user.
 fn list(kind: Type) -> List {
     match kind {
         Type::LaunchNestedContainerSession => List::EnterTasks,
@@ -70,11 +71,11 @@ fn list(kind: Type) -> List {
     }
 }
 
-/// Whether an executor would get by a container of this user, held so, what it does not have itself.
-/// `own` is the executor's user.
+/// Whether a container with this user and these demands would have privileges that the executor
+/// lacks. `own` is the executor's user.
 fn exceeds(executor: &Assignment, own: &str, user: Option<&str>, demands: &[Demand]) -> bool {
     let is_root = matches!(own, "" | "root");
-    // Of root an image may have made somebody else.
+    // An image may have replaced root with another user.
     let is_free = is_root && executor.spec.image().is_none();
     let is_other = user.is_some_and(|user| !is_free && (is_root || user != own));
     let mut demands = demands.iter();
@@ -82,19 +83,19 @@ fn exceeds(executor: &Assignment, own: &str, user: Option<&str>, demands: &[Dema
 }
 
 impl By<'_> {
-    /// Whether it had to prove who it is, and shows only what an executor has.
+    /// Whether authentication is required, and the caller has presented only an executor token.
     pub fn is_stranger(&self) -> bool {
         let is_guarded = self.api.credentials.get().is_some() || self.api.requires_tokens();
         self.token.is_some() && is_guarded
     }
 
-    /// Whether it is the executor that this task is.
+    /// Whether the caller is the executor of this task.
     fn is_executor(&self, task: &TaskView) -> bool {
         let token = self.token.as_ref();
         token.is_some_and(|token| self.window.is_executor(task, token))
     }
 
-    /// Whether it may do that to containers of this task.
+    /// Checks that the caller may perform the action of `list` on this task's containers.
     fn may(&self, task: &TaskView, list: List) -> Outcomes<()> {
         if self.is_executor(task) {
             return Ok(());
@@ -112,7 +113,7 @@ impl By<'_> {
         asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
     }
 
-    /// Whether it may do that to one under this user, or the task's, that is held so.
+    /// The same check for a container with this user (by default the task's) and these demands.
     fn may_as(
         &self,
         task: &TaskView,
@@ -148,12 +149,14 @@ impl By<'_> {
         asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
     }
 
-    /// What it means by a path, if that is there and it may do that to it.
+    /// Resolves a container path, and authorizes the action of `list` on it. Returns `None` if it
+    /// does not exist.
     async fn find(&self, path: &ContainerPath, list: List) -> Outcomes<Option<ResolvedPath>> {
         if self.token.is_none() {
             self.ask(list, Object::Something)?;
         }
-        // Before it is looked: whoever is known to have processes has them then.
+        // Read this before the snapshot: if the keeper has reported, the snapshot includes its
+        // processes.
         let knows_processes = self.window.status.borrow().keeper;
         let seen = self.window.snapshot().await;
         let seen = seen.ok_or_else(|| Box::new(stopping()))?;
@@ -290,7 +293,7 @@ impl By<'_> {
         }
     }
 
-    /// A container that runs and can be heard.
+    /// Finds a running container that can be attached to.
     pub async fn heard(&self, path: &ContainerPath, list: List) -> Outcomes<Arc<Container>> {
         let Some(resolved) = self.find(path, list).await? else {
             let why = format!("Container {path} cannot be found");
@@ -301,25 +304,25 @@ impl By<'_> {
         }
         let known = self.window.containers.get(&resolved.path);
         let Some(container) = known.filter(|container| !container.has_ended()) else {
-            // Clients take this status for one that has ended.
+            // Clients interpret this status as a container that has exited.
             let why = format!("Unknown container {path}");
             return text(StatusCode::INTERNAL_SERVER_ERROR, why);
         };
         if self.is_executor(&resolved.task) || self.caller.is_confined() {
-            // An operator may have begun it under another user.
+            // An operator may have started it as another user.
             self.may_as(&resolved.task, list, container.user.as_deref(), &[])?;
         }
         Ok(container)
     }
 }
 
-/// How a container is heard, if it can be.
+/// The IO streams of a container, if it can be attached to.
 pub fn attachable(container: &Container) -> Outcomes<&ContainerIo> {
     let attachable = container.attachable.as_ref();
     attachable.map_or_else(|| text(StatusCode::INTERNAL_SERVER_ERROR, NOT_HEARD), Ok)
 }
 
-/// The answer to a call about a container that is not there.
+/// The response to a call for a container that does not exist.
 fn unknown(kind: Type, path: &ContainerPath) -> Outcomes<Reply> {
     match (kind, path.around()) {
         (Type::KillNestedContainer | Type::KillContainer, _) => text(

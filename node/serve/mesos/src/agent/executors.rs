@@ -1,8 +1,7 @@
-//! Mesos' executor API: calls of executors become requests to the agent's machine, and what that tells them
-//! becomes records.
+//! The Mesos executor API. It turns executor calls into requests to the agent's state machine, and
+//! the resulting events into records.
 //!
-//! What deliberately does not live here: the messages and their rules (`shoal-mesos`), and what an executor's
-//! word counts (`shoal-agent`).
+//! `shoal-mesos` defines and validates the messages, and `shoal-agent` decides their effect.
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -69,7 +68,8 @@ pub async fn execute(window: &AgentHandle, asked: Asked, token: Option<Token>) -
         return stopping();
     }
     match answered.await {
-        // Mesos' own library names nobody in it, and takes any other answer for an error.
+        // The Mesos library sends heartbeats without an executor id, and treats any other response
+        // as an error.
         Ok(Ok(_)) if beats => reply::empty(StatusCode::ACCEPTED),
         Ok(Ok(answered)) => replied(window, answered, codec.unwrap_or(Codec::Json)),
         Ok(Err(Unauthenticated)) => identity::stranger(),
@@ -119,7 +119,7 @@ fn streamed(
     reply
 }
 
-/// Writes an executor's events until either side is gone.
+/// Writes an executor's events until either side closes.
 async fn pump(
     agent: &AgentInfo,
     mut events: mpsc::Receiver<ExecutorEvent>,

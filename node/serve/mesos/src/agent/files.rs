@@ -1,4 +1,4 @@
-//! `/files/browse`, `read`, `download` and `debug`: what tasks have in their sandboxes.
+//! `/files/browse`, `read`, `download` and `debug`: the files in the sandboxes of tasks.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ use super::stopping;
 use crate::file_replies::{failed, on_disk, read_with, send_file};
 use crate::node_log::{self, NodeLog, OF_AGENT};
 
-/// Answers one of them.
+/// Answers a request to one of these endpoints.
 pub async fn answer(
     api: &Arc<Api>,
     caller: &Caller,
@@ -53,8 +53,8 @@ pub async fn answer(
     }
 }
 
-/// Whether a caller may read a sandbox, which is known by the user of its task. Of whom one is whose task
-/// the agent has forgotten nobody knows: only who may read all may read it.
+/// Checks that a caller may read a sandbox. The ACL object is the user of its task. If the agent
+/// has forgotten the task, the caller needs permission for all sandboxes.
 ///
 /// # Errors
 /// [`Denied`].
@@ -86,7 +86,7 @@ pub async fn may_read(
 /// The path that a query names.
 ///
 /// # Errors
-/// 400, in the words of Mesos.
+/// 400, with the message of Mesos.
 pub fn path_of(asked: Option<&str>) -> Result<String, Box<Reply>> {
     let path = query(asked, "path").filter(|path| !path.is_empty());
     path.ok_or_else(|| {
@@ -95,7 +95,7 @@ pub fn path_of(asked: Option<&str>) -> Result<String, Box<Reply>> {
     })
 }
 
-/// A file as it is listed.
+/// An entry of a directory listing.
 #[derive(Debug)]
 pub struct Listed {
     path: String,
@@ -105,7 +105,7 @@ pub struct Listed {
 }
 
 impl Listed {
-    /// In version 1.
+    /// The entry in the v1 format.
     pub fn message(self) -> v1::FileInfo {
         v1::FileInfo {
             path: Some(self.path),
@@ -120,7 +120,7 @@ impl Listed {
         }
     }
 
-    /// In version 0.
+    /// The entry in the v0 format.
     fn json(&self) -> Value {
         json!({
             "gid": self.group,
@@ -134,7 +134,7 @@ impl Listed {
     }
 }
 
-/// As `ls -l` writes it.
+/// Formats a file mode like `ls -l`.
 pub(super) fn mode(bits: u32) -> String {
     let kind = match FileType::from_raw_mode(bits) {
         FileType::Directory => 'd',
@@ -156,7 +156,7 @@ pub(super) fn mode(bits: u32) -> String {
     std::iter::once(kind).chain(rights).collect()
 }
 
-/// What a folder has.
+/// Lists a directory.
 ///
 /// # Errors
 /// [`FileFault`].
@@ -175,7 +175,7 @@ pub async fn listed(window: &AgentHandle, path: String) -> Result<Vec<Listed>, F
     .await
 }
 
-/// A piece of a file; without an offset its size only.
+/// Reads part of a file. Without an offset, it returns only the size.
 ///
 /// # Errors
 /// [`FileFault`].
@@ -199,7 +199,7 @@ async fn browse(window: &AgentHandle, path: String, asked: Option<&str>) -> Repl
     }
 }
 
-/// Virtual paths and the real ones they stand for.
+/// Lists the virtual paths and their real paths.
 async fn debug(window: &AgentHandle, asked: Option<&str>) -> Reply {
     let Some(view) = window.view().await else {
         return stopping();
@@ -238,7 +238,7 @@ async fn debug(window: &AgentHandle, asked: Option<&str>) -> Reply {
     }
 }
 
-/// A whole file, as long as it is now.
+/// Sends a whole file, up to its current length.
 pub(super) async fn download(api: &Api, window: &AgentHandle, path: String) -> Reply {
     let files = window.files.clone();
     let name = path.rsplit('/').next().unwrap_or_default().to_owned();

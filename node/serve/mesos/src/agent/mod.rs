@@ -1,6 +1,8 @@
-//! Mesos' endpoints of an agent: its state, its flags and metrics, the files of its tasks, and its operator API.
+//! The Mesos endpoints of an agent: its state, flags and metrics, the files of its tasks, and its
+//! operator API.
 //!
-//! What an agent shows comes from its own machine at the moment of asking; no master is needed.
+//! The data comes from the agent's own state machine at the time of the request, so no master is
+//! needed.
 
 mod access_log;
 mod attached;
@@ -65,7 +67,7 @@ pub async fn answer(
     match own {
         Own::State => state(api, window, sight, asked).await,
         Own::Containers => in_containers(api, window, sight, asked, push_containers).await,
-        // Whoever may read this at all reads all of it, as in Mesos.
+        // As in Mesos, a caller with access to this endpoint sees all tasks.
         Own::Statistics => {
             let all = Sight::default();
             in_containers(api, window, all, asked, push_statistics).await
@@ -151,8 +153,8 @@ async fn in_containers(
     }
 }
 
-/// What a listing shows of an agent's tasks: those that all of these lists let the caller see, and the frameworks of
-/// others.
+/// Filters a listing of an agent's tasks. It shows the tasks that all of these ACLs let the caller
+/// see, and only the frameworks of the others.
 #[derive(Clone, Copy)]
 struct Shown<'a>(&'a Sight, &'a [List]);
 
@@ -179,7 +181,7 @@ impl Shown<'_> {
     }
 }
 
-/// Calls with the agent as its listings show it.
+/// Calls a function with the agent's state, as its listings show it.
 fn with_state<T>(
     api: &Api,
     window: &AgentHandle,
@@ -212,7 +214,7 @@ fn with_state<T>(
     })
 }
 
-/// The host of a master that lives, as the gossip knows it.
+/// The host of a master that is alive according to the gossip.
 fn master_host(api: &Api) -> Option<String> {
     let members = api.board.members();
     let alive = members.iter().filter(|m| m.status == MemberStatus::Alive);
@@ -278,7 +280,7 @@ fn metrics(api: &Api, window: &AgentHandle, view: &AgentView) -> Snapshot {
     };
     let all = |part: Part, name: &str| match part {
         Part::Lasting => snapshot::scalar(part, &info.resources, name),
-        // Tasks may hold more than is lent since.
+        // Tasks may hold more revocable resources than the agent currently offers.
         Part::Revocable => view.lent.scalar(name).as_f64().max(used(part, name)),
     };
     snapshot::push_amounts("slave", all, used, &mut found);
@@ -319,7 +321,7 @@ fn metrics(api: &Api, window: &AgentHandle, view: &AgentView) -> Snapshot {
     found.into_iter().collect()
 }
 
-/// What Mesos' readers miss where it is absent, and take for zero then.
+/// Metrics without an equivalent that Mesos tools expect. They are reported as zero.
 const WITHOUT_COUNTERPART: [&str; 19] = [
     "containerizer/fetcher/cache_size_total_bytes",
     "containerizer/fetcher/cache_size_used_bytes",

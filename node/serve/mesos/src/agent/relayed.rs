@@ -1,5 +1,5 @@
-//! What an agent answers masters by the connections that it opened to them: files of sandboxes, the use of tasks,
-//! and commands in tasks. The master has asked whether its caller may, as for everything that it orders.
+//! Serves masters over the tunnels that the agent has opened: sandbox files, task usage and
+//! commands in tasks. The master has authorized the caller.
 
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError};
@@ -34,7 +34,7 @@ use super::{access_log, host, port_forward, trash};
 use crate::file_replies::on_disk;
 use crate::limits;
 
-/// Answers on all tunnels that come, until there is no agent any more.
+/// Serves each incoming tunnel, until the agent stops.
 pub async fn serve(api: Arc<Api>, window: AgentHandle, mut tunnels: mpsc::Receiver<Stream>) {
     let agent = Arc::new(Relayed {
         copies: Arc::clone(api.copies(&window)),
@@ -216,7 +216,7 @@ impl Relayed {
         }
     }
 
-    /// What a folder has, or one file.
+    /// Lists a directory or a single file.
     async fn list(&self, path: String) -> Reply {
         let files = self.window.files.clone();
         let listed = on_disk(move || {
@@ -238,7 +238,7 @@ impl Relayed {
         }
     }
 
-    /// All of a file.
+    /// Sends a whole file.
     async fn file(&self, path: String) -> Reply {
         let (files, wanted) = (self.window.files.clone(), path.clone());
         match on_disk(move || files.open(&wanted)).await {
@@ -247,7 +247,7 @@ impl Relayed {
         }
     }
 
-    /// What all tasks that run use, and how much of a processor just now.
+    /// The resource usage of all running tasks, including their current CPU usage.
     async fn usage(&self) -> Reply {
         let Some(seen) = self.window.snapshot().await else {
             return refused(StatusCode::SERVICE_UNAVAILABLE, "the agent is stopping");
@@ -286,7 +286,7 @@ impl Relayed {
         reply::json(StatusCode::OK, &AgentUsage { tasks })
     }
 
-    /// Where in a file begins what was written since then.
+    /// The offset in a log at which the output since a given time starts.
     async fn since(&self, asked: Option<&str>) -> Reply {
         let then = query(asked, "then").and_then(|then| then.parse().ok());
         let file = query(asked, "file");
@@ -304,7 +304,7 @@ impl Relayed {
             Arc::clone(&self.window.logs),
             ContainerId::of(agent, task.launch),
         );
-        // Whoever looks after the files holds them for as long as the disk takes.
+        // Log maintenance holds the files for as long as its disk IO takes.
         let found = tokio::task::spawn_blocking(move || {
             let logs = logs.lock().unwrap_or_else(PoisonError::into_inner);
             logs.since(container, &file, Timestamp::from_nanos(then))
@@ -334,7 +334,7 @@ impl Relayed {
         }
     }
 
-    /// Runs a command in a task; the connection is the command's from then on.
+    /// Runs a command in a task, and hands the connection over to the command.
     async fn exec(&self, asked: Option<&str>, mut request: Request<Incoming>) -> Reply {
         let upgrade = hyper::upgrade::on(&mut request);
         let (parts, incoming) = request.into_parts();

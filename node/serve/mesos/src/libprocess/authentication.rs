@@ -1,4 +1,5 @@
-//! The CRAM-MD5 exchange that precedes a scheduler's subscription, and how long its result is believed.
+//! The CRAM-MD5 exchange that precedes a scheduler's subscription, and how long its result stays
+//! valid.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -3,8 +3,6 @@
 //! A message is a one-way HTTP POST. Each side listens, and answers on a connection that it opens to the other.
 //! Authorization, rate limits and the audit log are those of v1, and are not repeated here.
 
-// `eprintln!` panics when standard error is closed.
-
 mod authentication;
 mod cram;
 mod executor;

@@ -1,4 +1,4 @@
-//! Which call of the operator API is answered how.
+//! Dispatches the calls of the operator API.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::sandboxes::Reader;
 use crate::v1::{message, refused};
 use crate::{logging, maintenance, roles, snapshot, teardown};
 
-/// What a call does, and to what, as far as its type says.
+/// The ACL action and object that a call of this type needs.
 pub fn wanted(kind: Type) -> Wanted {
     let list = match kind {
         Type::Unknown
@@ -67,11 +67,12 @@ pub fn wanted(kind: Type) -> Wanted {
         Type::MarkAgentGone => List::MarkAgentsGone,
         Type::Teardown => List::TeardownFrameworks,
     };
-    // What has a name is asked about again once it is known; what has none has only this.
+    // A named object is checked again once its name is known. For other calls this is the only
+    // check.
     (Action::Ruled(list), Object::Something)
 }
 
-/// Answers one call that makes sense by itself.
+/// Answers one validated call.
 pub async fn answer(
     api: &Arc<Api>,
     caller: &Caller,
@@ -151,7 +152,7 @@ async fn of_part(api: &Arc<Api>, codec: Codec, part: Part, view: View, sight: Si
     long(codec, aside(api, write).await)
 }
 
-/// Answers a call about one moment of the ledger that lists no part of it.
+/// Answers a call that reads a view of the ledger, but is not a listing.
 async fn of_moment(
     api: &Arc<Api>,
     master: &Mailbox,
@@ -187,7 +188,7 @@ async fn of_moment(
     message(codec, &response)
 }
 
-/// What was written aside, as an answer.
+/// Turns a listing that was serialized on another thread into a response.
 fn long(codec: Codec, written: Result<Written, Box<Reply>>) -> Reply {
     match written {
         Ok(Written { pieces, held }) => {
@@ -197,7 +198,7 @@ fn long(codec: Codec, written: Result<Written, Box<Reply>>) -> Reply {
     }
 }
 
-/// Changes what an agent's resources are reserved for.
+/// Changes the reservations or volumes of an agent.
 pub async fn operate(api: &Api, caller: &Caller, master: &Mailbox, call: Call) -> Reply {
     let bad = |why: String| reply::text(StatusCode::BAD_REQUEST, why);
     let (agent, change) = match operator::change(call) {

@@ -1,7 +1,7 @@
-//! The operator API of Mesos, version 1, on a master: `POST /api/v1`.
+//! The Mesos v1 operator API on a master: `POST /api/v1`.
 //!
-//! What reads is served by every master, from its own copy of the ledger once that is current. What
-//! changes something goes to the leader; the few calls that are not served say so.
+//! Every master serves reads from its own replica of the ledger, once that is current. Writes go to
+//! the leader. The few unsupported calls return an error.
 
 mod calls;
 mod orders;

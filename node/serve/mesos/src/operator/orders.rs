@@ -1,7 +1,7 @@
-//! The calls that order something of an agent: MARK_AGENT_GONE, DRAIN_AGENT, DEACTIVATE_AGENT,
+//! The calls that change an agent's state: MARK_AGENT_GONE, DRAIN_AGENT, DEACTIVATE_AGENT,
 //! REACTIVATE_AGENT.
 //!
-//! Source: facts 10.6, 10.7, 15.2 and what Mesos answers.
+//! Source: facts 10.6, 10.7, 15.2 and the responses of Mesos.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use shoal_serve_core::{authorization, responses};
 /// Source: Mesos.
 const UNKNOWN: &str = "Unknown agent";
 
-/// Carries out one of them.
+/// Executes one of these calls.
 pub async fn answer(api: &Api, caller: &Caller, master: &Mailbox, call: Call) -> Reply {
     let kind = call.r#type();
     let bad = |why: String| reply::text(StatusCode::BAD_REQUEST, why);
@@ -57,7 +57,7 @@ pub async fn answer(api: &Api, caller: &Caller, master: &Mailbox, call: Call) ->
     }
 }
 
-/// How a call about an agent that nobody knows is answered.
+/// The response to a call for an unknown agent.
 fn unknown(kind: Type, text: &str) -> Reply {
     match kind {
         Type::MarkAgentGone => {

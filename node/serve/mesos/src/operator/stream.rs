@@ -1,8 +1,8 @@
 //! SUBSCRIBE: the event stream of the operator API.
 //!
-//! A stream begins with the ledger at one index and goes on with every event after it, read out of the
-//! ring that the machine fills, at the client's own pace: nobody waits for a client, and one that falls
-//! behind what is kept, or does not read, is closed.
+//! A stream starts with the ledger's state at one index, followed by every later event. The events
+//! are read from the state machine's ring buffer at the client's pace. A client never blocks the
+//! master: its stream is closed if it falls behind the buffer or stops reading.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,13 +29,13 @@ use tokio::time::{MissedTickBehavior, timeout};
 use super::translate::{Rows, Translator};
 use crate::limits;
 
-/// Heartbeats without a leader after which a stream is closed, so that no client believes to be told
-/// everything when it is not. Ours.
+/// Heartbeats without a leader after which a stream is closed, so that its client does not assume
+/// that it is up to date. Ours.
 const LEADERLESS: u32 = 2;
 
 /// Opens a stream.
 pub async fn subscribe(api: &Arc<Api>, caller: &Caller, master: &Mailbox, codec: Codec) -> Reply {
-    // Before the moment is read, so that no event between the two is missed.
+    // Listen before reading the view, so that no event between the two is missed.
     let news = api.board.events().listen();
     let view = match listing::view(master).await {
         Ok(view) => view,
@@ -75,12 +75,12 @@ fn after(index: Index) -> Position {
     }
 }
 
-/// Writes one client's stream until either side is gone.
+/// Writes one client's stream until either side closes.
 struct Pump {
     api: Arc<Api>,
     master: Mailbox,
     codec: Codec,
-    /// Everything before this was told.
+    /// All events before this position have been sent.
     at: Position,
     news: watch::Receiver<Index>,
     pieces: mpsc::Sender<Bytes>,
@@ -112,7 +112,7 @@ impl Pump {
         let mut leaderless = 0;
         loop {
             tokio::select! {
-                // The first one is at once.
+                // The first tick fires immediately.
                 _ = beat.tick() => {
                     let leadership = self.api.board.leadership();
                     let led = leadership.is_some_and(|l| l.leader.is_some());
@@ -130,10 +130,10 @@ impl Pump {
         }
     }
 
-    /// Sends the ledger as it was, and gives up the room that it took.
+    /// Sends the initial state, and releases its memory permit.
     async fn begin(&mut self, first: Written) -> Result<(), Ended> {
         let Written { pieces, held } = first;
-        // A record is one chunk where it fits into one piece.
+        // A record that fits into one piece is sent as one chunk.
         let mut pieces = pieces.into_iter();
         let (length, start) = (pieces.next(), pieces.next());
         let start = [length.unwrap_or_default(), start.unwrap_or_default()].concat();
@@ -145,7 +145,7 @@ impl Pump {
         Ok(())
     }
 
-    /// Tells the next events; false once there are none.
+    /// Sends the next events. Returns false if there are none.
     async fn catch_up(&mut self, translator: &mut Translator) -> Result<bool, Ended> {
         let ring = self.api.board.events();
         let entries = ring.read(self.at, limits::OPERATOR_ENTRIES_AT_ONCE);
@@ -166,7 +166,7 @@ impl Pump {
         Ok(true)
     }
 
-    /// The ledger as it is here, which has all that the ring has.
+    /// The local view of the ledger, which includes every event in the ring buffer.
     async fn now(&self) -> Result<View, Ended> {
         let asked = self.master.ask(shoal_master::Request::ReadStale);
         let Answer::State(view) = asked.await else {
@@ -175,7 +175,7 @@ impl Pump {
         Ok(view)
     }
 
-    /// Sends a piece to a client that reads.
+    /// Sends a chunk. It fails if the client stops reading.
     async fn send(&mut self, piece: Bytes) -> Result<(), Ended> {
         match timeout(limits::UNREAD, self.pieces.send(piece)).await {
             Ok(Ok(())) => Ok(()),
@@ -185,7 +185,7 @@ impl Pump {
     }
 }
 
-/// The records of some entries, one after another.
+/// Translates the events of some entries to consecutive records.
 fn translate(
     codec: Codec,
     translator: &mut Translator,

@@ -1,7 +1,7 @@
-//! From events of the ledger to events of Mesos' operator stream.
+//! Translates ledger events to the events of the Mesos operator stream.
 //!
-//! An event of the ledger names what it is about; what a client is shown of it is read from the ledger
-//! as it is now, which may be later than the event.
+//! A ledger event only names its object. The details are read from the current ledger, which may be
+//! newer than the event.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,16 +22,16 @@ use shoal_mesos::proto::v1::master::Event as Told;
 use shoal_offers::{CompletedTask, TaskRef};
 use shoal_serve_core::moment::Moment;
 
-/// The ledger as it is now, for a batch of events.
+/// The current ledger, for one batch of events.
 pub struct Rows<'a> {
     state: &'a State,
     moment: Moment<'a>,
-    /// The newest of those that ended under each key; looked at only if a task has no row any more.
+    /// The newest completed task for each key. It is built only when a task no longer has a row.
     completed: OnceCell<BTreeMap<&'a TaskKey, &'a CompletedTask>>,
 }
 
 impl<'a> Rows<'a> {
-    /// Of this state, for a client that sees so much.
+    /// Wraps a state for a client with this visibility filter.
     pub fn new(state: &'a State, sight: &'a Sight) -> Rows<'a> {
         Rows {
             state,
@@ -40,7 +40,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// A task that was launched, unless it is forgotten already.
+    /// The event for a launched task, unless the task has already been pruned.
     fn added(&self, task: &TaskKey, sight: &Sight) -> Option<Told> {
         if let Some(row) = self.state.offers.task(task) {
             let key = &row.assignment.key;
@@ -53,7 +53,7 @@ impl<'a> Rows<'a> {
         is_seen.then(|| events::task_added(&self.moment.completed(ended)))
     }
 
-    /// Whether a client sees a task; nobody knows whose one is that is forgotten already.
+    /// Whether a client may see a task. The owner of a pruned task is unknown.
     fn shows(&self, task: &TaskKey, sight: &Sight) -> bool {
         if let Some(row) = self.state.offers.task(task) {
             return self.is_seen(&row.assignment, sight);
@@ -62,7 +62,7 @@ impl<'a> Rows<'a> {
         ended.is_some_and(|ended| self.is_seen(&ended.assignment, sight))
     }
 
-    /// What was launched.
+    /// The assignment of a task.
     fn assignment(&self, task: &TaskKey) -> Option<&'a Assignment> {
         let live = self.state.offers.task(task).map(|row| &*row.assignment);
         live.or_else(|| self.ended(task).map(|ended| &*ended.assignment))
@@ -81,7 +81,7 @@ impl<'a> Rows<'a> {
     }
 }
 
-/// A task as its statuses name it.
+/// The ids that identify a task in its status updates.
 fn whose<'a>(task: &'a TaskKey, agent: AgentId, known: Option<&Assignment>) -> Whose<'a> {
     Whose {
         task: &task.task,
@@ -94,7 +94,7 @@ fn whose<'a>(task: &'a TaskKey, agent: AgentId, known: Option<&Assignment>) -> W
     }
 }
 
-/// What one client was told to exist.
+/// Tracks the objects that have been announced to one client.
 #[derive(Debug, Default)]
 pub struct Translator {
     sight: Sight,
@@ -104,7 +104,7 @@ pub struct Translator {
 }
 
 impl Translator {
-    /// For a client that was shown what it sees of this state.
+    /// Creates a translator for a client that has received the visible part of this state.
     pub fn new(state: &State, sight: Sight) -> Translator {
         let mut translator = Translator {
             sight,
@@ -126,12 +126,12 @@ impl Translator {
         translator
     }
 
-    /// What the client sees.
+    /// The client's visibility filter.
     pub fn sight(&self) -> &Sight {
         &self.sight
     }
 
-    /// Whether an event cannot be told without a look at the ledger.
+    /// Whether translating an event needs the ledger's rows.
     pub fn needs_rows(&self, event: &Event) -> bool {
         match &event.what {
             EventKind::TaskLaunched { .. }
@@ -140,7 +140,7 @@ impl Translator {
             | EventKind::FrameworkUpdated { .. }
             | EventKind::FrameworkDisconnected { .. }
             | EventKind::MasterRestarted { .. } => true,
-            // As whom it runs and which executor has it is in its row.
+            // The task's user and executor are in its row.
             EventKind::TaskStatus { .. } => true,
             EventKind::AgentUnreachable { .. }
             | EventKind::AgentRoom { .. }
@@ -170,7 +170,8 @@ impl Translator {
         }
     }
 
-    /// A master's streams ended with its older life, which is not told one by one.
+    /// Reports the frameworks that a master's restart has disconnected. The ledger has no event for
+    /// each of them.
     fn cut_off(&mut self, rows: &Rows<'_>, told: &mut Vec<Told>) {
         let all = rows.state.offers.frameworks();
         for (id, _) in all.filter(|(_, row)| row.stream().is_none()) {
@@ -178,7 +179,7 @@ impl Translator {
         }
     }
 
-    /// What a client is told of an event; `rows` are there if the event needs them.
+    /// Translates an event for the client. `rows` is present if the event needs it.
     pub fn tell(&mut self, event: &Event, rows: Option<&Rows<'_>>, told: &mut Vec<Told>) {
         match &event.what {
             EventKind::TaskLaunched { task, .. } => {
@@ -195,8 +196,8 @@ impl Translator {
             EventKind::MasterRestarted { .. } => {
                 rows.into_iter().for_each(|rows| self.cut_off(rows, told));
             }
-            // An agent that only cannot be reached is not removed, in Mesos either.
-            // Nor is one that an operator said to be gone: Mesos tells of its tasks only.
+            // As in Mesos, an unreachable agent is not removed. For an agent that is marked gone,
+            // Mesos reports only its tasks.
             EventKind::AgentUnreachable { agent } | EventKind::AgentGone { agent } => {
                 self.agents.remove(agent);
             }
@@ -250,7 +251,8 @@ impl Translator {
         !self.sight.is_limited() || rows.is_some_and(|rows| rows.shows(task, &self.sight))
     }
 
-    /// An agent that opened a session: new to this client, or only back.
+    /// The event for an agent that opened a session. The agent is either new to this client or
+    /// reconnected.
     fn agent(&mut self, id: AgentId, rows: &Rows<'_>) -> Option<Told> {
         self.locate(rows.state, id);
         let row = rows.state.offers.agent(id)?;
@@ -265,7 +267,8 @@ impl Translator {
         }
     }
 
-    /// A framework that subscribed or lost its stream. One that is gone again is told to be gone next.
+    /// The event for a framework that subscribed or lost its stream. If it has been removed since,
+    /// a later event reports that.
     fn framework(&mut self, id: &FrameworkId, rows: &Rows<'_>) -> Option<Told> {
         let row = rows.state.offers.framework(id)?;
         let info = Arc::clone(row.info.content());
@@ -311,7 +314,7 @@ impl Translator {
                 update: None,
                 exit: None,
             },
-            // A master concluded it, from the silence of the agent.
+            // A master inferred this status because the agent was unresponsive.
             None => StatusEntry {
                 state,
                 source: Source::Master,

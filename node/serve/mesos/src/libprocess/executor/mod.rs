@@ -43,7 +43,8 @@ pub(crate) struct Executors {
 struct Driver {
     link: Link,
     record: Record,
-    /// The connection on which it sends. libmesos takes the end of it for the end of the agent.
+    /// The connection on which the driver sends. libmesos treats its closing as the exit of the
+    /// agent.
     connection: Mutex<Option<Held>>,
     _counted: Counted,
 }

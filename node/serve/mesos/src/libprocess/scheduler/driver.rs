@@ -37,7 +37,7 @@ pub(super) struct Driver {
     _counted: Counted,
 }
 
-/// The v1 stream that stands for a driver.
+/// The v1 stream that represents a driver.
 #[derive(Debug)]
 pub(super) struct Subscription {
     pub(super) framework: FrameworkId,
