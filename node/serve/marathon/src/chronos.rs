@@ -1,7 +1,7 @@
-//! Chronos' API, `/v1/scheduler` and `/scheduler`, on every master.
+//! The Chronos API, `/v1/scheduler` and `/scheduler`, on every master.
 //!
-//! What deliberately does not live here: Chronos' JSON (`shoal-chronos`), and what becomes of a job (the ledger).
-//! Source: facts of Chronos.
+//! `shoal-chronos` defines the JSON format, and the ledger applies changes to jobs. Source: facts
+//! of Chronos.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,13 +29,13 @@ use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::sees;
 use shoal_serve_core::{audit, authorization, changes, listing};
 
-/// Runs that are dropped by one entry. Ours.
+/// The maximum number of queued runs that one ledger entry cancels. Ours.
 const DROPPED_AT_ONCE: usize = 10_000;
 
-/// A refusal on its way to the client.
+/// A response, or an error response that ends the request early.
 type Outcome = Result<Reply, Box<Reply>>;
 
-/// One request, taken apart.
+/// A parsed request.
 struct Call<'a> {
     api: &'a Arc<Api>,
     caller: &'a Caller,
@@ -62,7 +62,7 @@ pub async fn answer(
     if !methods.contains(&method.as_str()) {
         return not_allowed(methods, &method);
     }
-    // Who may run nothing as anybody changes nothing, whatever is sent.
+    // A caller that may not run tasks as any user can change nothing, whatever the body contains.
     if method != Method::GET {
         let (action, any) = (Action::Ruled(List::RunTasks), Object::Something);
         if let Err(denied) = api.policy.authorize(caller, action, any) {
@@ -170,7 +170,8 @@ impl Call<'_> {
         self.order(JobsCommand::Remove(name)).await
     }
 
-    /// A listing, written aside: neither the machine nor other connections wait for it.
+    /// Serializes a listing on a separate thread, so that it blocks neither the state machine nor
+    /// other connections.
     async fn written(
         &self,
         write: impl FnOnce(&Jobs, &Sight) -> Value + Send + 'static,
@@ -203,7 +204,7 @@ impl Call<'_> {
                     let text = job[key].as_str().unwrap_or_default().to_lowercase();
                     part.as_ref().is_none_or(|part| text.contains(part))
                 };
-                // Source: 2, it only takes back in what the others left out.
+                // Source: 2. `any` only adds jobs that the other filters exclude.
                 let is_any = any.is_some() && (has("name", &any) || has("command", &any));
                 is_any || (has("name", &name) && has("command", &command))
             });
@@ -269,7 +270,8 @@ impl Call<'_> {
         listing::written(self.api, "text/plain; charset=utf-8", write).await
     }
 
-    /// A job without parents would run at once, which nobody asked for here. Source: 3.
+    /// Writes a dependent job. One without parents is rejected, because it would run at once.
+    /// Source: 3.
     async fn depend(&self) -> Outcome {
         let given: Value = serde_json::from_slice(self.body).unwrap_or_default();
         let parents = given["parents"].as_array();
@@ -350,7 +352,7 @@ impl Call<'_> {
         Ok(reply::text(StatusCode::OK, text))
     }
 
-    /// All of what waits, or nothing if the caller may not run some of it.
+    /// Cancels all queued runs, or none if the caller may not manage some of them.
     async fn drop_waiting(&self) -> Outcome {
         let view = self.view().await?;
         let jobs = &view.state.jobs;
@@ -367,7 +369,7 @@ impl Call<'_> {
         Ok(reply::empty(StatusCode::NO_CONTENT))
     }
 
-    /// The run that a task is, if the caller sees its job.
+    /// The run of a task, if the caller may see its job.
     fn run_of(&self, view: &View, task: &str) -> Result<(JobName, JobRunId), Box<Reply>> {
         let run = JobRunId::parse(task);
         let found = run.and_then(|run| Some((run, view.state.jobs.numbered(run.job)?)));
@@ -380,7 +382,7 @@ impl Call<'_> {
         Ok((name.clone(), run))
     }
 
-    /// A whole number of the body.
+    /// An integer field of the body.
     fn number(&self, key: &str) -> Result<i64, Box<Reply>> {
         let given: Value = serde_json::from_slice(self.body).unwrap_or_default();
         let number = given[key].as_i64();
@@ -389,7 +391,7 @@ impl Call<'_> {
 
     async fn finish(&self, task: &str) -> Outcome {
         let status = self.number("statusCode")?;
-        // Whatever it is, it is no success.
+        // A status that is out of range still counts as a failure.
         let status = i32::try_from(status).unwrap_or(i32::MAX);
         let (job, run) = self.run_of(&self.view().await?, task)?;
         let order = RunOrder::Finish { job, run, status };
@@ -416,7 +418,7 @@ impl Call<'_> {
         self.order(JobsCommand::Runs(order)).await
     }
 
-    /// Does something to a job that is there.
+    /// Applies a command to an existing job.
     async fn change(&self, job: &str, order: impl FnOnce(JobName) -> JobsCommand) -> Outcome {
         let view = self.view().await?;
         let (name, row) = self.find(&view, job)?;

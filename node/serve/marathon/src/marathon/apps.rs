@@ -1,4 +1,4 @@
-//! Apps: listed, written, restarted, removed. Source: 2.
+//! The routes that list, write, restart and remove apps. Source: 2.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +61,7 @@ impl Call<'_> {
         self.listed("*", group, |_, _| true).await
     }
 
-    /// Those apps below a group that the caller sees.
+    /// The apps below a group that the caller may see.
     pub(super) async fn listed(
         &self,
         key: &'static str,
@@ -75,14 +75,14 @@ impl Call<'_> {
             let deploying = Deploying::of(services);
             let rows = services.definitions.services_below(&group);
             let rows = rows.filter(|(id, row)| sees_app(&sight, id, row) && is_wanted(id, row));
-            // One tree of all apps would take many times the memory of their text.
+            // One JSON tree of all apps would take many times the memory of their serialized form.
             let rows = rows.map(|row| show::app(services, &deploying, row, embed).to_string());
             format!("{{\"{key}\":[{}]}}", rows.collect::<Vec<_>>().join(","))
         };
         shoal_serve_core::listing::written(self.api, "application/json", write).await
     }
 
-    /// The app of that id, if the caller sees one.
+    /// The app with this id, if the caller may see it.
     pub(super) fn seen_app<'a>(
         &self,
         view: &'a View,
@@ -221,7 +221,8 @@ impl Call<'_> {
         ))
     }
 
-    /// Puts what was sent over what is there, by one deployment. Also returns the ledger before the change.
+    /// Merges the submitted apps into the existing ones, in one deployment. Also returns the ledger
+    /// before the change.
     async fn write(
         &self,
         apps: &[(ServiceId, Unparsed<'_>)],
@@ -243,7 +244,7 @@ impl Call<'_> {
         self.change_these(self.others(Flag::No), plan).await
     }
 
-    /// What a client sent of an app, over what is there.
+    /// Merges a submitted app into the existing one.
     pub(super) fn plan(
         &self,
         view: &View,
@@ -280,7 +281,8 @@ impl Call<'_> {
         let app = merged.unwrap_or_else(|| App::read(id.clone(), &whole, ""));
         let app = app.map_err(|problem| refused(&problem))?;
         let spec = Box::new(app.spec);
-        // A file says a number each time that it is applied, and who sends nothing else means it.
+        // A whole file states a count each time that it is applied. Only a partial update with
+        // `instances` is a request to scale.
         let scales = part.is_some() && given.get("instances").is_some_and(|count| !count.is_null());
         Ok(ServiceChange {
             service: id.clone(),
@@ -306,7 +308,7 @@ impl Call<'_> {
         Ok(deployed(StatusCode::OK, made))
     }
 
-    /// Does something to an app that its definition does not say.
+    /// Performs an action on an app that is not expressed in its definition.
     async fn alter(
         &self,
         path: &str,
@@ -333,7 +335,8 @@ impl Call<'_> {
     }
 }
 
-/// The id of an app that is written, and stands there in what was sent. One that may be new has to be as ids are.
+/// Parses the id of an app that is being written. `at` is its JSON path in the request. An id that
+/// may be new must pass the full validation.
 fn written_id(id: &str, at: &str, only_known: bool) -> Result<ServiceId, Box<Reply>> {
     if only_known {
         return id_of(id);

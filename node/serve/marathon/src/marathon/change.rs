@@ -1,5 +1,5 @@
-//! How apps and groups are changed: planned on the ledger as it is, allowed, ordered, and planned anew where somebody
-//! else was faster.
+//! Changes apps and groups: plans a change on the current ledger, authorizes it and commits it.
+//! After a conflict with a concurrent change, it plans again.
 
 use shoal_api::service::Deployed;
 use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
@@ -19,10 +19,10 @@ use shoal_workload::Decoded;
 
 use super::{Call, Flag, Unchanged, allowed, refused};
 
-/// How often a change is planned because somebody else made one just then. Ours.
+/// How often a change is planned before a conflict with concurrent changes is reported. Ours.
 const ATTEMPTS: usize = 5;
 
-/// What a request changes, by one deployment.
+/// The changes of one request, which form one deployment.
 #[derive(Debug, Default)]
 pub(super) struct Change {
     pub(super) services: Vec<ServiceChange>,
@@ -43,8 +43,9 @@ impl Change {
 }
 
 impl Call<'_> {
-    /// The same as `change` of a plan that looks at nothing but the services that it changes. What this master knows of them
-    /// is mostly so, and else the ledger refuses it: so no quorum is asked before.
+    /// Like `change`, for a plan that reads only the services that it changes. It first plans on
+    /// the local state without a quorum read. That state is usually current, and otherwise the
+    /// ledger rejects the change.
     pub(super) async fn change_these(
         &self,
         others: Others,
@@ -57,7 +58,7 @@ impl Call<'_> {
         {
             match self.make(&view, change, others, None).await {
                 Ok(made) => return Ok((made, view)),
-                // It may be another one once it is asked for what is current.
+                // The outcome may differ on a current view.
                 Err(Unchanged::Ledger(_)) => {}
                 Err(refusal) => return Err(refusal.into()),
             }
@@ -100,7 +101,8 @@ impl Call<'_> {
         Ok(made.expect("a change has a deployment"))
     }
 
-    /// Makes what a plan says of the ledger as it is; gives also the ledger that it was planned on.
+    /// Plans a change on the current ledger and commits it. Also returns the view that it was
+    /// planned on.
     pub(super) async fn change(
         &self,
         others: Others,
@@ -153,7 +155,8 @@ impl Call<'_> {
         }
     }
 
-    /// Whether the caller may run all that a change is about, as it is and as it is to be.
+    /// Checks that the caller may run the old and the new definition of everything that a change
+    /// affects.
     pub(super) fn may_change(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
         let services = &view.state.services;
         for one in &change.services {
@@ -166,7 +169,7 @@ impl Call<'_> {
         }
         for GroupChange { group, wanted } in &change.groups {
             self.check_scope(group.as_str())?;
-            // One that is to be gone is gone only if nothing is in it.
+            // A group is removed only once it is empty, so its removal needs no check of its own.
             let GroupWanted::There(needs) = wanted else {
                 continue;
             };
@@ -174,7 +177,7 @@ impl Call<'_> {
             let known = known.map_or(&[][..], |row| &row.dependencies[..]);
             if known != needs.as_slice() {
                 allowed(authorization::depend(self.caller, needs, known))?;
-                // All that is in a group waits for what the group needs.
+                // Every service in a group inherits the group's dependencies.
                 let mut below = services.definitions.services_below(group.as_str());
                 below.try_for_each(|(id, row)| self.may(id, &row.spec))?;
             }

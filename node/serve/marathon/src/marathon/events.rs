@@ -1,4 +1,4 @@
-//! `GET /v2/events`: what happens to apps, in Marathon's words and frames. Source: 0 and 12.
+//! `GET /v2/events`: app events in Marathon's format and framing. Source: 0 and 12.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Call<'_> {
     }
 }
 
-/// Writes one client's events until either side is gone, or the client is too far behind.
+/// Writes one client's events until either side closes, or the client falls too far behind.
 struct Pump {
     board: Arc<StatusCache>,
     at: Position,
@@ -123,7 +123,7 @@ mod tests {
     use shoal_http::reply::ReplyBody;
     use shoal_serve_core::followers::Followers;
 
-    /// A deployment that ends a service.
+    /// A deployment that removes a service.
     fn ended(number: u64) -> Event {
         let action = Action {
             kind: ActionKind::Stop,

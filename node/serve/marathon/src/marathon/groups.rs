@@ -1,4 +1,5 @@
-//! Groups: trees of apps and pods, written and removed by one deployment, and made what they were. Source: 4.
+//! Groups, which are trees of apps and pods. Each write, removal or rollback is one deployment.
+//! Source: 4.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,7 +75,7 @@ impl Call<'_> {
             }
             if row.spec.is_pod() {
                 let mut shown = show_pods::past_status(id, &row.spec, *version);
-                // As in Marathon, the instances are those of today.
+                // As in Marathon, the instances are the current ones.
                 let services = &view.state.services;
                 if let Some(now) = services.service(id).filter(|now| now.spec.is_pod()) {
                     let spec = shown["spec"].take();
@@ -100,7 +101,7 @@ impl Call<'_> {
         Ok(reply::json(StatusCode::OK, &group))
     }
 
-    /// Makes a group what it was; marathon-python asks for that so.
+    /// Rolls a group back to a version. marathon-python uses this route.
     pub(super) async fn restore_group(&self, path: &str, version: &str) -> Outcome {
         let plan = |view: &View| restored(view, path, version);
         let (made, _) = self.change(self.others(Flag::No), plan).await?;
@@ -109,7 +110,7 @@ impl Call<'_> {
 
     pub(super) async fn write_group(&self, path: &str, is_new: bool) -> Outcome {
         let given = self.unparsed()?.object().ok_or_else(size::no_object)?;
-        // A group that is sent to its parent says its own name.
+        // A group that is posted to its parent has its own name in `id`.
         let path = match given.string("id") {
             Some(id) if is_new || path.is_empty() => absolute(path, &id),
             Some(_) | None => path.to_owned(),
@@ -169,7 +170,7 @@ pub(super) fn removal_of(services: &Services, path: &str) -> Option<Change> {
     })
 }
 
-/// `dryRun`: what a change would do, worked out on a copy of the ledger by the rules that apply it.
+/// `dryRun`: computes the steps of a change by applying it to a copy of the ledger.
 fn steps_of(view: &View, change: Change) -> Outcome {
     let mut services = view.state.services.clone();
     let command = ServicesCommand::Change {
@@ -187,7 +188,7 @@ fn steps_of(view: &View, change: Change) -> Outcome {
     Ok(reply::json(StatusCode::OK, &json!({ "steps": steps })))
 }
 
-/// What a group with these apps and groups changes.
+/// The change that writes a group with these apps and subgroups.
 fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<Reply>> {
     let update = read_group(path, given).map_err(|problem| refused(&problem))?;
     let services = &view.state.services;
@@ -251,7 +252,7 @@ fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<R
     })
 }
 
-/// The same apps, with so many times as many instances.
+/// The change that multiplies the instance count of each app in a group by a factor.
 fn scaled(
     view: &View,
     path: &str,
@@ -268,7 +269,7 @@ fn scaled(
     let services = &view.state.services;
     own(services, path).ok_or_else(|| no_group(path))?;
     let mut changes = Vec::new();
-    // Source: Marathon, which has pods keep their number.
+    // Source: Marathon, which does not scale pods.
     let apps = services.definitions.services_below(path);
     for (id, row) in apps.filter(|(_, row)| !row.spec.is_pod()) {
         let mut spec = (*row.spec).clone();
@@ -286,7 +287,7 @@ fn scaled(
     })
 }
 
-/// What makes a group what it was at a version.
+/// The change that rolls a group back to a version.
 fn restored(view: &View, path: &str, version: &str) -> Result<Change, Box<Reply>> {
     let services = &view.state.services;
     let (_, past) = past(services, path, version)?;
@@ -319,7 +320,7 @@ fn restored(view: &View, path: &str, version: &str) -> Result<Change, Box<Reply>
     })
 }
 
-/// What a caller sees below a path.
+/// The tree below a path, filtered by what the caller may see.
 fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
     let (mut tree, deploying) = (Tree::default(), Deploying::of(services));
     for (id, row) in services.definitions.services_below(path) {
@@ -332,7 +333,7 @@ fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
         }
     }
     for (id, row) in services.definitions.groups_below(path) {
-        // Who sees some apps only sees the groups that these are in.
+        // A caller that may see only some apps sees only the groups that contain them.
         let mut below = services.definitions.services_below(id.as_str());
         let is_own = sight.prefix().is_some_and(|it| it.covers(id.as_str()));
         if !sight.is_limited() || is_own || below.any(|(id, row)| sees(sight, id, row)) {
@@ -343,7 +344,7 @@ fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
     tree
 }
 
-/// What a group itself needs, and when it was changed last; the root is always there.
+/// A group's own dependencies and the time of its last change. The root group always exists.
 fn own<'a>(services: &'a Services, path: &str) -> Option<(&'a [Arc<str>], Timestamp)> {
     if path.trim_matches('/').is_empty() {
         return Some((&[], services.definitions.root_version().unwrap_or_default()));
@@ -354,7 +355,7 @@ fn own<'a>(services: &'a Services, path: &str) -> Option<(&'a [Arc<str>], Timest
 
 fn refuse_known(services: &Services, path: &str) -> Result<(), Box<Reply>> {
     let Ok(id) = ServiceId::new(path) else {
-        // What is wrong with it is told when it is read.
+        // The error is reported later, when the definition is parsed.
         return Ok(());
     };
     let why = match (services.definitions.group(&id), services.service(&id)) {
@@ -365,7 +366,7 @@ fn refuse_known(services: &Services, path: &str) -> Result<(), Box<Reply>> {
     Err(Box::new(told(StatusCode::CONFLICT, &why)))
 }
 
-/// What was below a group at a version that a client names.
+/// The contents of a group at the version that a client names.
 fn past<'a>(
     services: &'a Services,
     path: &str,

@@ -1,7 +1,8 @@
-//! Marathon's API, `/v2`, on every master: apps, pods, groups, tasks, deployments, the queue and events.
+//! The Marathon API, `/v2`, on every master: apps, pods, groups, tasks, deployments, the queue and
+//! events.
 //!
-//! What deliberately does not live here: Marathon's JSON (`shoal-marathon`), and what becomes of a service (the
-//! ledger). Source: facts of Marathon.
+//! `shoal-marathon` defines the JSON format, and the ledger applies changes to services. Source:
+//! facts of Marathon.
 
 pub(crate) mod actions;
 mod apps;
@@ -42,13 +43,13 @@ use shoal_serve_core::route::marathon::Marathon;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, authorization, listing, responses};
 
-/// A refusal on its way to the client.
+/// A response, or an error response that ends the request early.
 type Outcome = Result<Reply, Box<Reply>>;
 
-/// Which deployment an answer is about.
+/// The header that names the deployment of a change.
 const DEPLOYMENT: HeaderName = HeaderName::from_static("marathon-deployment-id");
 
-/// One request, taken apart.
+/// A parsed request.
 struct Call<'a> {
     api: &'a Arc<Api>,
     caller: &'a Caller,
@@ -56,7 +57,7 @@ struct Call<'a> {
     query: Option<&'a str>,
     headers: &'a HeaderMap,
     accepts_events: bool,
-    /// And not JSON.
+    /// Whether the client accepts plain text but not JSON.
     accepts_text: bool,
     /// Whether a native route made the call. Only those can turn an app into a pod, or the reverse.
     is_native: bool,
@@ -115,7 +116,8 @@ async fn serve(
         }
         return reply;
     }
-    // Who may run nothing as anybody changes nothing, whatever is sent. Who leads is asked about by itself.
+    // A caller that may not run tasks as any user can change nothing, whatever the body contains.
+    // The leader route has its own check.
     if method != Method::GET && which != Marathon::Leader {
         let (action, any) = (Action::Ruled(List::RunTasks), Object::Something);
         if let Err(denied) = api.policy.authorize(caller, action, any) {
@@ -199,7 +201,7 @@ impl Call<'_> {
         }
     }
 
-    /// A value of the query that says yes. Source: 0.
+    /// Parses a boolean query parameter. Source: 0.
     fn flag(&self, name: &str, default: Flag) -> Flag {
         match query(self.query, name) {
             None => default,
@@ -213,7 +215,8 @@ impl Call<'_> {
         view.map_err(|why| Box::new(unchanged(&why)))
     }
 
-    /// A listing, written aside: neither the machine nor other connections wait for it.
+    /// Serializes a listing on a separate thread, so that it blocks neither the state machine nor
+    /// other connections.
     async fn written(&self, write: impl FnOnce() -> Value + Send + 'static) -> Outcome {
         let write = move || write().to_string();
         listing::written(self.api, "application/json", write).await
@@ -223,7 +226,7 @@ impl Call<'_> {
         self.api.policy.sight(self.caller)
     }
 
-    /// Whether the caller may run tasks as the user of an app, or as all those of a pod.
+    /// Checks that the caller may run tasks as the user of an app, or as every user of a pod.
     fn may(&self, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Box<Reply>> {
         allowed(authorization::serve(
             &self.api.policy,
@@ -252,7 +255,7 @@ impl Call<'_> {
         }
     }
 
-    /// Asks the ledger; `Err` is for whoever may try again.
+    /// Submits a command to the ledger. The error lets the caller decide whether to retry.
     async fn order(&self, command: ServicesCommand) -> Result<Option<Deployed>, Unchanged> {
         let changes = if let ServicesCommand::Change { changes, .. } = &command {
             Some(&changes[..])
@@ -299,19 +302,19 @@ impl Call<'_> {
     }
 }
 
-/// Yes or no, as a query says it.
+/// The value of a boolean query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flag {
     Yes,
     No,
 }
 
-/// Why services are not changed.
+/// Why a change to services was not made.
 #[derive(Debug)]
 enum Unchanged {
-    /// The ledger says so.
+    /// The ledger rejected it.
     Ledger(ServiceRefusal),
-    /// Nobody could be asked.
+    /// It did not reach the ledger.
     Other(Box<Reply>),
 }
 
@@ -320,7 +323,7 @@ impl From<Unchanged> for Box<Reply> {
         match refusal {
             Unchanged::Ledger(refusal) => {
                 let mut reply = by_ledger(&refusal);
-                // A native route words it again.
+                // A native route rewords the refusal.
                 reply.extensions_mut().insert(refusal);
                 Box::new(reply)
             }
@@ -338,7 +341,7 @@ fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
     })
 }
 
-/// An answer with a text. Source: 1.1.
+/// A JSON response with a message. Source: 1.1.
 fn told(status: StatusCode, message: &str) -> Reply {
     reply::json(status, &json!({ "message": message }))
 }
@@ -354,7 +357,7 @@ fn refused(problem: &Problem) -> Box<Reply> {
     Box::new(reply::json(status, &problem.to_json()))
 }
 
-/// A refusal in Marathon's words, which its clients match.
+/// A refusal with Marathon's message, which its clients match.
 fn by_ledger(refusal: &ServiceRefusal) -> Reply {
     let missing = |what: String| told(StatusCode::NOT_FOUND, &format!("{what} does not exist"));
     let invalid = |why: String| told(StatusCode::UNPROCESSABLE_ENTITY, &why);
@@ -411,7 +414,7 @@ fn with_location(mut reply: Reply, path: &str) -> Reply {
     reply
 }
 
-/// Now, as a command would be applied.
+/// The current time, as the ledger would apply a command.
 fn moment(view: &View) -> Moment {
     Moment::new(view.time, clock::calendar())
 }
@@ -426,12 +429,12 @@ fn no_app(path: &str) -> Box<Reply> {
     Box::new(told(StatusCode::NOT_FOUND, &why))
 }
 
-/// Whether a caller sees an app, or a pod.
+/// Whether a caller may see an app or a pod.
 fn sees(sight: &Sight, id: &ServiceId, row: &ServiceRow) -> bool {
     sight.service(id, &row.spec)
 }
 
-/// Whether it is an app that a caller sees.
+/// Whether a service is an app, and the caller may see it.
 fn sees_app(sight: &Sight, id: &ServiceId, row: &ServiceRow) -> bool {
     !row.spec.is_pod() && sees(sight, id, row)
 }

@@ -1,4 +1,4 @@
-//! What an event of the ledger is for clients of Marathon. Source: 0 and 12.
+//! Translates ledger events to Marathon events. Source: 0 and 12.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use shoal_builtin::services::{
 use shoal_marathon::{show, stored, with_defaults};
 use shoal_master::{Event, OfServices};
 
-/// Whether a client wants plans without what was before and will be.
+/// Whether deployment plans omit or include the original and the target group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Plans {
     Light,
     Whole,
 }
 
-/// The events of Marathon that one of the ledger is, in order.
+/// The Marathon events for one ledger event, in order.
 pub(super) fn tell(event: &Event, plans: Plans) -> Vec<Value> {
     let at = event.wall.unwrap_or_default();
     match event.what.of_services() {
@@ -31,7 +31,7 @@ fn event(kind: &str, at: Timestamp) -> Value {
     json!({ "eventType": kind, "timestamp": at.to_string() })
 }
 
-/// An event with more in it.
+/// An event with additional fields.
 fn with(kind: &str, at: Timestamp, more: Value) -> Value {
     let mut told = event(kind, at);
     if let (Some(told), Value::Object(more)) = (told.as_object_mut(), more) {
@@ -78,7 +78,7 @@ fn instance(news: &InstanceEvent, at: Timestamp) -> Vec<Value> {
     }
 }
 
-/// The id of the task that news are of; all containers of a pod together have none.
+/// The id of an event's task. An event for all containers of a pod has none.
 fn task_of(news: &InstanceEvent, instance: &str) -> Option<String> {
     match &news.part {
         Part::Alone => Some(format!("{instance}._app.1")),
@@ -87,7 +87,7 @@ fn task_of(news: &InstanceEvent, instance: &str) -> Option<String> {
     }
 }
 
-/// What is heard of the health of an instance.
+/// The events for a change in the health of an instance.
 fn health(news: &InstanceEvent, at: Timestamp) -> Vec<Value> {
     let (app, name) = (news.service.as_str(), news.instance.name(&news.service));
     let (task, version) = (task_of(news, &name), news.version.to_string());
@@ -117,7 +117,8 @@ fn health(news: &InstanceEvent, at: Timestamp) -> Vec<Value> {
             }
         }
         InstanceEventKind::CheckFailed => {
-            // Which of several it was is said by the message only: the first stands for all.
+            // Only the message identifies the failed check, so the first check represents all of
+            // them.
             let checks = news.definition.as_ref().map(|spec| health_checks(spec));
             let failed = json!({
                 "appId": app,
@@ -151,7 +152,7 @@ fn health_checks(spec: &ServiceSpec) -> Vec<Value> {
     }
 }
 
-/// The health checks that go and come with a deployment.
+/// The events for the health checks that a deployment removes and adds.
 fn changed_checks(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     let written: BTreeMap<&ServiceId, &ServiceSpec> = story
         .written
@@ -212,7 +213,7 @@ fn deployment(story: &DeploymentEvent, at: Timestamp, plans: Plans) -> Vec<Value
         return vec![told];
     }
     if plans == Plans::Whole {
-        // marathon-python reads both, and ends where they are missing.
+        // marathon-python reads both fields, and crashes if they are missing.
         plan["original"] = json!({});
         plan["target"] = json!({});
     }
@@ -267,7 +268,7 @@ fn posted(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     all
 }
 
-/// The apps that the step which is done has ended.
+/// The events for the apps that the completed step has removed.
 fn ended(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     let step = story.steps.get(story.current as usize);
     let step = step.into_iter().flatten();
@@ -280,7 +281,7 @@ fn ended(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     ended.collect()
 }
 
-/// The deepest group that everything is in which a deployment changes.
+/// The deepest group that contains everything that a deployment changes.
 fn group_of(story: &DeploymentEvent) -> String {
     let mut touched = story.steps.iter().flatten().map(|action| &action.service);
     let first = touched.next().and_then(ServiceId::parent);

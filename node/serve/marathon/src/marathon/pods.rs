@@ -1,4 +1,4 @@
-//! Pods: listed, written, removed, and how their instances are. Source: 5.
+//! The routes that list, write and remove pods, and show the status of their instances. Source: 5.
 
 use std::collections::BTreeSet;
 
@@ -67,7 +67,7 @@ impl Call<'_> {
         .await
     }
 
-    /// The pod of that id, if the caller sees one.
+    /// The pod with this id, if the caller may see it.
     fn found<'a>(&self, view: &'a View, id: &ServiceId) -> Result<&'a ServiceRow, Box<Reply>> {
         let row = view.state.services.service(id);
         let row = row.filter(|row| row.spec.is_pod() && sees(&self.sight(), id, row));
@@ -167,7 +167,7 @@ impl Call<'_> {
         Ok(noting_unchanged(reply, made, &before))
     }
 
-    /// The answer to a pod that was written: it, and its deployment.
+    /// The response to writing a pod: its definition and its deployment.
     async fn pod_written(&self, status: StatusCode, id: &ServiceId, made: Deployed) -> Outcome {
         let view = self.view().await?;
         let row = view.state.services.service(id);
@@ -177,7 +177,7 @@ impl Call<'_> {
         Ok(with_deployment(reply, made))
     }
 
-    /// Does something to a pod that is there.
+    /// Performs an action on an existing pod.
     async fn alter_pod(
         &self,
         path: &str,
@@ -244,7 +244,8 @@ impl Call<'_> {
         Ok(reply::json(StatusCode::OK, &Value::from(killed)))
     }
 
-    /// Ends those of a pod's instances that are named; others take their places. Gives back how they were.
+    /// Kills the named instances of a pod, which are then replaced. Returns their status before the
+    /// kill.
     async fn kill_of_pod(&self, path: &str, names: &[&str]) -> Result<Vec<Value>, Box<Reply>> {
         let (id, view) = (pod_id(path)?, self.view().await?);
         let (row, services) = (self.found(&view, &id)?, &view.state.services);

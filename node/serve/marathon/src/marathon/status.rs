@@ -1,4 +1,4 @@
-//! What became of apps: tasks, deployments, what waits and why; and who leads. Source: 3, 6, 7 and 11.
+//! The status routes: tasks, deployments, the launch queue and the leader. Source: 3, 6, 7 and 11.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -67,7 +67,7 @@ impl Call<'_> {
         Ok(reply::json(StatusCode::OK, &json!({ "tasks": tasks })))
     }
 
-    /// Ends the tasks of an app, or one of them.
+    /// Kills all tasks of an app, or one of them.
     pub(super) async fn kill_of_app(&self, path: &str, task: Option<&str>) -> Outcome {
         let id = id_of(path)?;
         let view = self.view().await?;
@@ -98,7 +98,7 @@ impl Call<'_> {
         self.kill(instances, &document).await
     }
 
-    /// Ends tasks of any apps, by their ids.
+    /// Kills tasks of any apps, by their ids.
     pub(super) async fn kill_named(&self) -> Outcome {
         let given = self.object()?;
         let ids = given.get("ids").and_then(Value::as_array);
@@ -127,7 +127,8 @@ impl Call<'_> {
             )?;
             self.may(service, &row.spec)?;
             if let Some(placed) = one.placed() {
-                // Of a pod, one task stands for its instance, and none is in the form of an app's.
+                // A pod's task selects its whole instance. It is not listed, because the response
+                // holds only app tasks.
                 if !row.spec.is_pod() {
                     let task = show::task(services, (service, row), instance, one, placed);
                     shown.push(task);
@@ -275,7 +276,8 @@ impl Call<'_> {
         }
     }
 
-    /// The leader is another master, which hands over if its own API is asked.
+    /// Forwards the abdication to the leader, which is another master and transfers leadership only
+    /// through its own API.
     async fn have_abdicated(&self) -> Outcome {
         let leader = listing::leader(self.api).ok_or_else(|| no_leader(self.api))?;
         let path = "/shoal/v1/quorum/transfer";
@@ -299,7 +301,7 @@ impl Call<'_> {
         ))
     }
 
-    /// Source: 11. More keys end marathon-python.
+    /// Source: 11. Additional keys crash marathon-python.
     pub(super) fn info(&self) -> Outcome {
         let (scheme, http) = (self.api.scheme(), self.api.board.http());
         let leader = listing::leader(self.api).map(|leader| leader.http.to_string());
@@ -343,7 +345,7 @@ impl Call<'_> {
     }
 }
 
-/// An app or a pod of which something waits for a place; nothing of any other.
+/// The queue entry of an app or a pod. It is `None` unless an instance is waiting for placement.
 fn queued(view: &View, id: &ServiceId, row: &ServiceRow) -> Option<Value> {
     let instances = view.state.services.instances_of(row.number);
     let waiting = instances.filter_map(|(_, instance)| instance.waits_since());
@@ -387,12 +389,12 @@ fn no_leader(api: &shoal_serve_core::state::Api) -> Box<Reply> {
 
 /// Source: 7.
 const ABDICATED: &str = "Leadership abdicated";
-/// Told of each app at most. Ours.
+/// The maximum number of unused offers that are reported for each app. Ours.
 const UNUSED_OFFERS: usize = 100;
-/// Of who accepts nothing else.
+/// The content type for clients that accept only plain text.
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// The stages of Marathon in its order, with what of ours each stands for.
+/// Marathon's offer matching stages in order, each with the corresponding cause in Shoal.
 const STAGES: [(&str, Option<Cause>); 10] = [
     ("UnfulfilledRole", None),
     ("UnfulfilledConstraint", Some(Cause::Constraint)),
@@ -409,7 +411,7 @@ const STAGES: [(&str, Option<Cause>); 10] = [
     ("DeclinedScarceResources", None),
 ];
 
-/// What is free on each agent that does not take the next instance of an app.
+/// The free resources of each agent that rejects the next instance of an app.
 fn unused_offers(view: &View, id: &ServiceId) -> Value {
     let offers = &view.state.offers;
     let connected = offers.agents().filter(|(_, agent)| agent.has_room());
@@ -433,7 +435,8 @@ fn unused_offers(view: &View, id: &ServiceId) -> Value {
     told.take(UNUSED_OFFERS).collect()
 }
 
-/// Why the next instance of an app is not placed: what is free on each agent, as it is now, stands for an offer.
+/// Summarizes why the next instance of an app is not placed. The current free resources of each
+/// agent count as one offer.
 fn summary(view: &View, id: &ServiceId, row: &ServiceRow) -> Value {
     let offers = &view.state.offers;
     let connected = offers.agents().filter(|(_, agent)| agent.has_room());
