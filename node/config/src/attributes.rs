@@ -1,4 +1,4 @@
-//! The attributes of an agent as an operator writes them.
+//! Parses the attributes of an agent.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ impl Attributes {
     /// Reads `rack:a;ssd:true;bays:[1-4];weight:1.5`. Source: Mesos' `--attributes`.
     ///
     /// # Errors
-    /// Which of them cannot be read, and why.
+    /// The attribute that is invalid, and why.
     pub fn parse(text: &str) -> Result<Attributes, String> {
         let parts = text.split(';').map(str::trim).filter(|p| !p.is_empty());
         let list = parts.map(attribute).collect::<Result<_, _>>()?;
@@ -27,7 +27,7 @@ impl Attributes {
         })
     }
 
-    /// Each of them.
+    /// The parsed attributes.
     pub fn list(&self) -> &[Attribute] {
         &self.list
     }

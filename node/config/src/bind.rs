@@ -29,7 +29,7 @@ const EXPIRING: u32 = 0x01 | 0x20;
 /// `IFA_F_DADFAILED | IFA_F_TENTATIVE`. A socket cannot bind such an address.
 const UNCONFIRMED: u32 = 0x08 | 0x40;
 
-/// The addresses that a [`Bind`] stands for on this machine.
+/// The addresses that a [`Bind`] resolves to on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resolved {
     /// The host of the listeners. It can be `0.0.0.0` or `::`.

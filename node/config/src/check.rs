@@ -1,4 +1,4 @@
-//! Values that are right each for itself and make no sense together.
+//! Finds settings that are valid individually but contradict each other.
 
 use std::net::SocketAddr;
 
@@ -10,18 +10,18 @@ use crate::problem::Problem;
 use crate::settings::Settings;
 use crate::settings::layers::Layers;
 
-/// A key, what is wrong with its value, and what to do.
+/// A key, its error and a hint.
 pub(crate) type Found = (&'static str, String, String);
 
-/// Everything that makes no sense.
+/// All contradictions among the settings.
 pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     let listeners = listeners(settings);
     let mut found = Vec::new();
-    // Nobody is told where DNS is answered.
+    // The DNS address is never advertised.
     let dns = settings.dns.map(|address| ("dns", address));
     let all: Vec<(&'static str, SocketAddr)> = listeners.iter().copied().chain(dns).collect();
     if !settings.insecure && !settings.tls {
-        // Whoever has no key can do nothing on the gossip's port, if all must have one.
+        // If encryption is required, a peer without a key can do nothing on the gossip port.
         let sealed = settings.gossip_encryption.0 == Policy::Required;
         let mut reachable = all.clone();
         reachable.retain(|(key, _)| !(sealed && *key == "gossip"));
@@ -91,7 +91,7 @@ fn default_user(settings: &Settings) -> Option<Found> {
     })
 }
 
-/// Rights that tasks would not get, or that nobody looks at.
+/// Capabilities that exceed the bounding set, or that no isolator applies.
 fn capabilities(settings: &Settings) -> Option<Found> {
     let both = (
         settings.effective_capabilities,
@@ -116,7 +116,7 @@ fn capabilities(settings: &Settings) -> Option<Found> {
     Some((key, error, hint.to_owned()))
 }
 
-/// Listeners that strangers can reach.
+/// Listeners that unauthenticated remote clients can reach.
 fn open(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
     let open = listeners
         .iter()
@@ -133,7 +133,7 @@ fn open(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
     told.collect()
 }
 
-/// Listeners that would take each other's port.
+/// Listeners whose ports conflict.
 fn shared(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
     let mut found = Vec::new();
     for (at, (key, address)) in listeners.iter().enumerate() {
@@ -149,7 +149,7 @@ fn shared(listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
     found
 }
 
-/// Addresses that would be told to others and mean nothing to them.
+/// Advertised addresses that other nodes could not reach.
 fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) -> Vec<Found> {
     let mut found = Vec::new();
     for (key, address) in listeners {
@@ -183,7 +183,7 @@ fn unreachable(settings: &Settings, listeners: &[(&'static str, SocketAddr)]) ->
     found
 }
 
-/// What a node of these roles listens on.
+/// The listeners of a node with these roles.
 pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
     let roles = NodeRoles::of(&settings.roles);
     let mut list = vec![("gossip", settings.gossip), ("peer", settings.peer)];
@@ -196,7 +196,7 @@ pub fn listeners(settings: &Settings) -> Vec<(&'static str, SocketAddr)> {
     list
 }
 
-/// Whether one process cannot listen on both. Port 0 is any free one.
+/// Whether two listen addresses conflict. Port 0 selects any free port.
 fn clash(one: SocketAddr, other: SocketAddr) -> bool {
     // `[::]` also takes the port on IPv4, but `0.0.0.0` leaves IPv6 alone.
     let covers = |wide: SocketAddr, narrow: SocketAddr| {

@@ -1,4 +1,5 @@
-//! The Docker daemon by which an agent runs containers of tasks, in the words of Mesos.
+//! The settings of the Docker daemon through which an agent runs containers, with the flag names of
+//! Mesos.
 
 use shoal_agent_shell::settings::docker::{DockerClient, DockerSocket};
 

@@ -7,8 +7,8 @@ use crate::settings::flags::NodeFlags;
 use crate::settings::layers::Layers;
 use crate::settings::{Settings, arguments, file};
 
-/// A configuration file's text: settings that it gives are the same when they are given as flags, as
-/// `shoal dev` does.
+/// Parses a configuration file, and checks that the same settings result when they are passed as
+/// flags, as `shoal dev` does.
 pub fn configuration(text: &str) -> bool {
     let path = Path::new("shoal.toml");
     let found = file::parse(path, text);

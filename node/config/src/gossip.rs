@@ -1,19 +1,19 @@
-//! The types of the gossip's keys.
+//! The value types of the gossip settings.
 
 use std::fmt;
 use std::time::Duration;
 
 use shoal_membership::Profile;
 
-/// A profile, by its word.
+/// A gossip profile, parsed from its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GossipProfile(pub Profile);
 
 impl GossipProfile {
-    /// Reads it.
+    /// Parses a profile name.
     ///
     /// # Errors
-    /// It is no profile.
+    /// The name is unknown.
     pub fn parse(text: &str) -> Result<GossipProfile, String> {
         match text {
             "lan" => Ok(GossipProfile(Profile::Lan)),
@@ -36,17 +36,17 @@ impl fmt::Display for GossipProfile {
     }
 }
 
-/// A short time, in whole milliseconds: 10 to ten minutes.
+/// A duration in whole milliseconds, from 10 ms to ten minutes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Millis(pub u32);
 
 impl Millis {
     const MOST: u32 = 600_000;
 
-    /// Reads it.
+    /// Parses the duration.
     ///
     /// # Errors
-    /// It is no whole number, or out of range.
+    /// It is not a whole number, or is out of range.
     pub fn parse(text: &str) -> Result<Millis, String> {
         match shoal_api::units::count_of(Duration::from_millis(1), text) {
             Some(number) if (10..=Millis::MOST).contains(&number) => Ok(Millis(number)),
@@ -57,7 +57,7 @@ impl Millis {
         }
     }
 
-    /// As a time.
+    /// Converts it to a `Duration`.
     pub fn duration(self) -> Duration {
         Duration::from_millis(u64::from(self.0))
     }
@@ -74,10 +74,10 @@ impl fmt::Display for Millis {
 pub struct Few(pub u32);
 
 impl Few {
-    /// Reads it.
+    /// Parses the number.
     ///
     /// # Errors
-    /// It is no whole number, or out of range.
+    /// It is not a whole number, or is out of range.
     pub fn parse(text: &str) -> Result<Few, String> {
         match text.parse() {
             Ok(number) if (1..=20).contains(&number) => Ok(Few(number)),

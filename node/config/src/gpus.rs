@@ -1,4 +1,4 @@
-//! The GPUs that an agent gives to tasks, each by its devices.
+//! The GPUs that an agent assigns to tasks, each defined by its devices.
 
 use shoal_agent_shell::settings::gpus::Gpu;
 use shoal_api::{Amount, Resources};
@@ -21,10 +21,10 @@ impl Setting for Vec<Gpu> {
     }
 }
 
-/// What an agent with these GPUs offers that is to offer these resources.
+/// Adds these GPUs to the resources that an agent offers.
 ///
 /// # Errors
-/// [`Exit::Usage`] if that is another number of GPUs.
+/// [`Exit::Usage`] if the resources name a different number of GPUs.
 pub fn offered(mut resources: Resources, gpus: &[Gpu]) -> Result<Resources, Failure> {
     if gpus.is_empty() {
         return Ok(resources);

@@ -1,4 +1,4 @@
-//! Where an agent has the images of its tasks from, in the words of Mesos and of Docker.
+//! The image sources of an agent's tasks, with the option names of Mesos and Docker.
 
 use shoal_images::Place;
 
@@ -7,9 +7,9 @@ use crate::key::{Setting, Shape};
 /// Whether tasks may have images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Providers {
-    /// Those of Docker and of OCI.
+    /// Docker and OCI images are allowed.
     Docker,
-    /// None.
+    /// Images are disabled.
     Nobody,
 }
 

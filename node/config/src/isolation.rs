@@ -1,4 +1,4 @@
-//! By what an agent keeps its tasks apart, in the words of Mesos' `--isolation` where that has one.
+//! The isolators of an agent. They use the names of Mesos' `--isolation` where one exists.
 
 use std::path::PathBuf;
 
@@ -90,7 +90,7 @@ impl Setting for Vec<HostPath> {
     }
 }
 
-/// What stands for a set without any: a list without words says nothing.
+/// The word for an empty capability set. An empty list would mean that the key is unset.
 const NO_CAPABILITY: &str = "none";
 
 impl Setting for UserName {

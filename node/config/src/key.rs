@@ -1,4 +1,4 @@
-//! What a key of the configuration is, and the types that a value can have.
+//! The definition of a configuration key, and the types of its values.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -33,52 +33,52 @@ mod forwarding;
 pub use bind::Bind;
 pub use forwarding::FilePath;
 
-/// One key: everything that is the same for its flag, its variable and its line in a file.
+/// One key: the properties that its flag, its environment variable and its file entry share.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
-    /// As it stands in a file, words joined by `_`.
+    /// The name in a file, with words joined by `_`.
     pub name: &'static str,
-    /// What a value of it looks like.
+    /// The syntax of its value.
     pub shape: Shape,
-    /// Unit and legal range, for people.
+    /// The unit and the valid range, for the documentation.
     pub range: &'static str,
-    /// How a value is called in a usage line.
+    /// The name of the value in a usage line.
     pub placeholder: &'static str,
-    /// What holds when nobody says anything.
+    /// The default.
     pub default: Standard,
-    /// Whether a running node takes a new value.
+    /// Whether a running node applies a new value.
     pub reload: Reload,
-    /// Whether a value of it must not be repeated to anybody.
+    /// Whether its value must never be printed.
     pub secret: bool,
-    /// What it is for: a sentence without its full stop.
+    /// Its description: a sentence without the final period.
     pub help: &'static str,
 }
 
 impl Key {
-    /// Its flag, without the dashes in front.
+    /// Its flag, without the leading dashes.
     pub fn flag(&self) -> String {
         self.name.replace('_', "-")
     }
 
-    /// Its variable in the environment.
+    /// Its environment variable.
     pub fn variable(&self) -> String {
         format!("SHOAL_{}", self.name.to_uppercase())
     }
 }
 
-/// What holds when nobody says anything.
+/// The default of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standard {
     /// This value.
     Value(&'static str),
-    /// No value, which means this.
+    /// No value. The string describes the resulting behaviour.
     Unset(&'static str),
 }
 
-/// Whether a running node takes a new value when it is told to read its file again.
+/// When a running node applies a new value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reload {
-    /// At once.
+    /// On reload.
     Live,
     /// At its next start.
     Restart,
@@ -87,7 +87,7 @@ pub enum Reload {
 /// How a value is written in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// A text in quotes.
+    /// A quoted string.
     Text,
     /// A whole number.
     Number,
@@ -95,7 +95,7 @@ pub enum Shape {
     Duration,
     /// `true` or `false`.
     Switch,
-    /// A list of texts, or one text with commas.
+    /// A list of strings, or one comma-separated string.
     List,
     /// Like a list, but a single value is a string in JSON, and each flag takes one argument.
     OneOrMore,
@@ -114,28 +114,29 @@ impl fmt::Display for Shape {
     }
 }
 
-/// A type that a value can have.
+/// The type of a configuration value.
 pub trait Setting: Sized {
     /// How it is written in a file.
     const SHAPE: Shape;
-    /// Unit and legal range, for people.
+    /// The unit and the valid range, for the documentation.
     const RANGE: &'static str;
-    /// How a value is called in a usage line.
+    /// The name of the value in a usage line.
     const PLACEHOLDER: &'static str;
-    /// Whether what was written must not be repeated to anybody.
+    /// Whether the value must never be printed.
     const SECRET: bool = false;
 
-    /// Reads what was written: one text, or the items of a list.
+    /// Parses one string, or the items of a list.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why the value is invalid.
     fn read(texts: &[String]) -> Result<Self, String>;
 
-    /// The texts that [`Setting::read`] makes this value of; none if nothing is set.
+    /// The strings from which [`Setting::read`] parses this value. The list is empty if it is
+    /// unset.
     fn texts(&self) -> Vec<String>;
 }
 
-/// A value as JSON, from its texts: a list as such, `null` if nothing is set.
+/// Converts a value's strings to JSON: an array for a list, and `null` if it is unset.
 pub fn json(shape: Shape, texts: &[String]) -> serde_json::Value {
     match (shape, texts) {
         (Shape::OneOrMore, [text]) => text.as_str().into(),
@@ -151,7 +152,7 @@ pub fn json(shape: Shape, texts: &[String]) -> serde_json::Value {
     }
 }
 
-/// The one text of a value that is no list.
+/// The only string of a value that is not a list.
 fn single(texts: &[String]) -> Result<&str, String> {
     match texts {
         [text] => Ok(text),
@@ -178,7 +179,7 @@ impl<T: Setting> Setting for Option<T> {
     }
 }
 
-/// Types whose values are one text each.
+/// Implements `Setting` for types whose value is a single string.
 macro_rules! texts {
     ($($type:ty: $shape:ident, $placeholder:literal, $range:literal, $read:expr;)*) => {$(
         impl Setting for $type {
@@ -198,10 +199,10 @@ macro_rules! texts {
     )*};
 }
 
-/// A name that a node may be given. Whoever is heard of may have another, which other versions allowed.
+/// Validates this node's name. Other members may have names that only other versions allow.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The reason why the name is invalid.
 pub fn node_name(text: &str) -> Result<Name, String> {
     let name = Name::new(text).map_err(|error| error.to_string())?;
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
@@ -281,7 +282,7 @@ texts! {
         LogFormat::parse;
 }
 
-/// Who must have a key.
+/// The policy for gossip encryption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Encryption(pub Policy);
 
@@ -368,7 +369,7 @@ impl fmt::Display for CredentialsFile {
     }
 }
 
-/// A file with the channels by which people are told of jobs.
+/// A file with the notification channels for jobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotifyFile(pub PathBuf);
 
@@ -384,22 +385,22 @@ impl fmt::Display for NotifyFile {
     }
 }
 
-/// A server that is asked by HTTP.
+/// The URL of an HTTP server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerUrl(pub Uri);
 
 impl ServerUrl {
-    /// Reads it.
+    /// Parses the URL.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why it is invalid.
     pub fn parse(text: &str) -> Result<ServerUrl, String> {
         let uri: Uri = text
             .parse()
             .map_err(|_| "expected a URL such as http://HOST:PORT".to_owned())?;
         let authority = uri.authority().map_or("", |whole| whole.as_str());
         if authority.contains('@') {
-            // Whoever sees the configuration would see it.
+            // The password would be visible to anyone who can see the configuration.
             return Err("the URL must not contain a user or a password".to_owned());
         }
         match uri.scheme_str() {
@@ -483,7 +484,7 @@ impl Setting for Interfaces {
     }
 }
 
-/// A key of the cluster, whose text is shown to nobody.
+/// A gossip key. It is never printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipKey(pub Secret);
 
@@ -497,7 +498,7 @@ impl Setting for GossipKey {
         key_text::parse(single(texts)?).map(GossipKey)
     }
 
-    /// Its id: a process gets the key itself by a file.
+    /// Returns only the key's id. A child process receives the key itself in a file.
     fn texts(&self) -> Vec<String> {
         vec![format!("(key {})", self.0.id())]
     }
@@ -583,10 +584,10 @@ impl Setting for Vec<NodeRole> {
 pub struct QuorumSize(pub u8);
 
 impl QuorumSize {
-    /// Reads it.
+    /// Parses the size.
     ///
     /// # Errors
-    /// It is another number, or none.
+    /// It is not 1, 3 or 5.
     pub fn parse(text: &str) -> Result<QuorumSize, String> {
         match text {
             "1" => Ok(QuorumSize(1)),
@@ -603,17 +604,17 @@ impl fmt::Display for QuorumSize {
     }
 }
 
-/// A time to wait, in whole seconds: 1 to a year.
+/// A timeout in whole seconds, from one second to one year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seconds(pub u32);
 
 impl Seconds {
     const MOST: u32 = 365 * 24 * 3600;
 
-    /// Reads it.
+    /// Parses the timeout.
     ///
     /// # Errors
-    /// It is no whole number, or out of range.
+    /// It is not a whole number, or is out of range.
     pub fn parse(text: &str) -> Result<Seconds, String> {
         match shoal_api::units::count_of(Duration::from_secs(1), text) {
             Some(number) if (1..=Seconds::MOST).contains(&number) => Ok(Seconds(number)),
@@ -624,7 +625,7 @@ impl Seconds {
         }
     }
 
-    /// As a time.
+    /// Converts it to a `Duration`.
     pub fn duration(self) -> Duration {
         Duration::from_secs(u64::from(self.0))
     }
@@ -636,7 +637,7 @@ impl fmt::Display for Seconds {
     }
 }
 
-/// A part in hundredths, 1 to 100.
+/// A percentage from 1 to 100.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Percent(pub Share);
 
@@ -654,19 +655,19 @@ impl fmt::Display for Percent {
     }
 }
 
-/// How many agents may become unreachable in which time, as it was written.
+/// The maximum rate at which agents are marked unreachable, with its original text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemovalLimit {
     text: String,
-    /// What it says.
+    /// The parsed rate.
     pub rate: RemovalRate,
 }
 
 impl RemovalLimit {
-    /// Reads it.
+    /// Parses the limit.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The reason why it is invalid.
     pub fn parse(text: &str) -> Result<RemovalLimit, String> {
         let (agents, per) = text.split_once('/').ok_or_else(|| {
             format!("'{text}' is not a rate: expected AGENTS/TIME, such as 1/10mins")
@@ -703,7 +704,8 @@ fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
-/// An address to listen on: never a name, since a name may mean another address tomorrow.
+/// Parses a listen address. Host names are rejected, because they can later resolve to a different
+/// address.
 fn socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| match parse_host_port(text) {
         Ok(named) => format!(

@@ -1,7 +1,7 @@
-//! What one node is told: flags, environment and file, checked and completed.
+//! The configuration of a node: flags, environment variables and a file, validated and completed.
 //!
-//! [`settings`] is the one table of all keys; [`settings::layers`] puts the sources over each other; [`check`]
-//! refuses what makes no sense together; `shoal_node::reload` does it again while the node runs.
+//! [`settings`] is the table of all keys, and [`settings::layers`] merges the sources. [`check`]
+//! rejects contradictory settings. `shoal_node::reload` repeats these steps while the node runs.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -59,14 +59,14 @@ use node::{read_acls, read_channels, read_credentials, read_limits};
 use problem::{Problem, Problems};
 use settings::Settings;
 
-/// Settings, and where each of them comes from.
+/// The settings, and the source of each.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// What holds.
+    /// The effective settings.
     pub settings: Settings,
-    /// Who said so.
+    /// Their sources.
     pub layers: Layers,
-    /// The address that `bind` stands for, if a listener uses or advertises it.
+    /// The address that `bind` resolves to, if a listener uses or advertises it.
     pub address: Option<IpAddr>,
 }
 
@@ -86,23 +86,23 @@ impl Loaded {
     }
 }
 
-/// What holds for a node that is started with these flags in the environment of this process.
+/// Loads the configuration from these flags, this process's environment and the configuration file.
 ///
 /// # Errors
-/// Everything that is wrong.
+/// All problems in the configuration.
 pub fn load(flags: &NodeFlags) -> Result<Loaded, Problems> {
     checked(Layers::gather(flags, |name| std::env::var_os(name)))
 }
 
-/// What a file says, with nothing from flags and environment.
+/// Loads a file alone, ignoring flags and the environment.
 ///
 /// # Errors
-/// Everything that is wrong with it.
+/// All problems in the file.
 pub fn load_file(file: &Path) -> Result<Loaded, Problems> {
     checked(Layers::of_file(file))
 }
 
-/// Everything that is wrong with the files that the settings name, which a node would refuse at its start.
+/// The problems in the files that the settings refer to. A node would reject them at startup.
 pub fn files(loaded: &Loaded) -> Vec<Problem> {
     let settings = &loaded.settings;
     let limits = settings.rate_limits.clone().map(read_limits);
@@ -135,7 +135,7 @@ pub fn files(loaded: &Loaded) -> Vec<Problem> {
 /// Validates the layers, and resolves `bind`.
 ///
 /// # Errors
-/// Everything that is wrong, including an interface without an address.
+/// All problems, including an interface without an address.
 pub fn checked(layers: Layers) -> Result<Loaded, Problems> {
     let loaded = provisional(layers)?;
     if loaded.address == Some(bind::PLACEHOLDER) {

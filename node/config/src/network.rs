@@ -1,4 +1,4 @@
-//! The networks that an agent makes for its tasks.
+//! The settings of the networks that an agent creates for its tasks.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

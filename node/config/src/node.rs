@@ -43,26 +43,26 @@ use crate::{backups, gossip, gpus, key};
 /// A listener: where it binds, and how others reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// Bound here.
+    /// The address to bind.
     pub bind: SocketAddr,
-    /// Told to others.
+    /// The address to advertise.
     pub advertise: HostPort,
 }
 
 /// One node's configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Its label.
+    /// The node's name.
     pub name: Name,
-    /// Where everything durable is; absolute.
+    /// The absolute path of the data directory.
     pub data: PathBuf,
-    /// What it is.
+    /// The node's roles.
     pub roles: NodeRoles,
-    /// Gossip addresses to join through; resolved when they are used.
+    /// The gossip addresses of the seeds. They are resolved on each use.
     pub join: Vec<HostPort>,
-    /// A file with further ones, that is watched.
+    /// A watched file with more seed addresses.
     pub join_file: Option<PathBuf>,
-    /// Interfaces on which others are found by multicast DNS.
+    /// The interfaces on which members are discovered by multicast DNS.
     pub mdns: Vec<String>,
     /// Whether an agent searches the LAN for missing members of its site.
     pub site_discovery: bool,
@@ -74,9 +74,9 @@ pub struct NodeConfig {
     pub uplink_proxy: Option<shoal_peer::Proxy>,
     /// The file that lists the nodes that `shoal dev cut` has cut off.
     pub dev_cut_file: Option<PathBuf>,
-    /// Gossip binds here.
+    /// The listen address of the gossip.
     pub gossip: SocketAddr,
-    /// Gossip is reached here.
+    /// The advertised address of the gossip.
     pub gossip_advertise: SocketAddr,
     /// The peer port.
     pub peer: Listen,
@@ -104,11 +104,11 @@ pub struct NodeConfig {
     pub publish_extra_address: Option<std::net::IpAddr>,
     /// The address that one of the agents with the same value holds.
     pub floating_address: Option<std::net::Ipv4Addr>,
-    /// Where DNS is answered, if it is.
+    /// The DNS listen address, if DNS is enabled.
     pub dns: Option<SocketAddr>,
-    /// The domain that it is answered for.
+    /// The domain that the DNS server serves.
     pub dns_domain: Zone,
-    /// For the first start of a master.
+    /// The number of masters that bootstrap the cluster. It applies only to a master's first start.
     pub bootstrap_expect: Option<u8>,
     /// Whether the leader promotes spare masters to voters.
     pub auto_promote: bool,
@@ -122,63 +122,63 @@ pub struct NodeConfig {
     pub libprocess: bool,
     /// The networks in which it may dial a driver that called from another address.
     pub libprocess_networks: Vec<ipnet::IpNet>,
-    /// How long a master must be dead until a spare takes its place.
+    /// How long a master must be down before a spare replaces it.
     pub replace_dead: Duration,
     /// A master's scheduled backups.
     pub backups: shoal_master_shell::backups::Schedule,
-    /// After how long an unanswered offer is taken back; never without it.
+    /// The time after which an unanswered offer is rescinded. `None` means never.
     pub offer_timeout: Option<Duration>,
-    /// Names of resources that do not count for shares.
+    /// The resources that are excluded from fair sharing.
     pub unshared: Vec<Arc<str>>,
-    /// How fast agents that stay away become unreachable at most.
+    /// The maximum rate at which disconnected agents are marked unreachable.
     pub removal_rate: Option<RemovalRate>,
-    /// Who may call the API; everybody without it.
+    /// The credentials of API callers. Without them, no authentication is required.
     pub credentials: Option<Arc<Credentials>>,
-    /// Who may do what; everybody everything without it.
+    /// The ACLs. Without them, everything is allowed.
     pub acls: Option<Arc<Acls>>,
-    /// Where people are told of their jobs.
+    /// The notification channels for jobs.
     pub notify: Channels,
     /// What the leader's controllers call.
     pub integrations: Integrations,
-    /// How many calls frameworks may make.
+    /// The rate limits of frameworks.
     pub rate_limits: Option<RateLimits>,
     /// What the agent offers.
     pub resources: Resources,
     /// How the agent isolates its tasks.
     pub isolation: IsolationSettings,
-    /// How the agent looks after its disk.
+    /// The agent's disk limits and garbage collection.
     pub storage: Storage,
     /// Where its agent forwards task logs and metrics to.
     pub forwarding: Option<shoal_telemetry::settings::Settings>,
-    /// Whether the agent tells what tasks have used.
+    /// Whether the agent reports the resource usage of finished tasks.
     pub ends: ExitReports,
-    /// How much the agent lends of what its tasks hold and do not use.
+    /// The share of allocated but unused resources that the agent offers again as revocable.
     pub oversubscribe: Option<Share>,
-    /// What distinguishes the agent.
+    /// The agent's attributes.
     pub attributes: Vec<Attribute>,
-    /// Where it stands, if it says so.
+    /// The node's fault domain, if it is configured.
     pub domain: Option<FaultDomain>,
     /// The gossip's label.
     pub cluster: Label,
-    /// How patient the gossip is; by its address without it.
+    /// The timing profile of the gossip. By default, it depends on the node's address.
     pub gossip_profile: Option<Profile>,
-    /// What is other than the profile says.
+    /// Overrides of the profile's values.
     pub gossip_tuning: Tuning,
     /// How long failed members are remembered.
     pub gossip_keep_failed: Duration,
     /// How long members that left are remembered.
     pub gossip_keep_left: Duration,
-    /// Tags that others find it by.
+    /// The node's gossip tags.
     pub tags: Tags,
-    /// Scripts that run on what happens among the members.
+    /// The scripts that run on membership events, user events and queries.
     pub event_handlers: Vec<HandlerSpec>,
-    /// Whether it is told the events of before it joined.
+    /// Whether the node receives the user events from before it joined.
     pub replay_events: bool,
     /// How it leaves and rejoins, and whether it follows Serf's rules.
     pub serf: SerfSettings,
-    /// Who must have a key of the gossip, and where keys come from.
+    /// The gossip's encryption policy, and the sources of its keys.
     pub keys: keyring::Given,
-    /// Whether strangers may reach it.
+    /// Whether unauthenticated remote clients may reach the node.
     pub insecure: bool,
     /// Whether it uses its trust store.
     pub tls: bool,
@@ -252,7 +252,7 @@ impl NodeConfig {
         hosts
     }
 
-    /// Whether it is told where others are.
+    /// Whether seeds, a seed file or multicast DNS are configured.
     pub fn joins(&self) -> bool {
         !self.join.is_empty() || self.join_file.is_some() || !self.mdns.is_empty()
     }
@@ -280,10 +280,10 @@ impl Chaos {
 }
 
 impl NodeConfig {
-    /// Completes settings by what the machine says.
+    /// Completes the settings with values that are detected on the machine.
     ///
     /// # Errors
-    /// [`Exit::Usage`] with what to do, or [`Exit::Failed`] if the machine does not tell.
+    /// [`Exit::Usage`] with a hint, or [`Exit::Failed`] if detection fails.
     pub fn of(settings: Settings) -> Result<NodeConfig, Failure> {
         let (data, isolation) = (data_directory(&settings)?, holding(&settings));
         Ok(NodeConfig {
@@ -540,10 +540,10 @@ pub fn tuning(settings: &Settings) -> Tuning {
     }
 }
 
-/// Looks at the machine.
+/// Detects the machine's resources.
 ///
 /// # Errors
-/// [`Exit::Failed`] with the key that makes it needless.
+/// [`Exit::Failed`], naming the key that makes detection unnecessary.
 pub fn detect(data: &Path) -> Result<Machine, Failure> {
     Machine::detect(data).map_err(|error| {
         Failure::new(
@@ -557,7 +557,7 @@ pub fn detect(data: &Path) -> Result<Machine, Failure> {
 /// Resolves a host and port to all its addresses.
 ///
 /// # Errors
-/// The resolver's.
+/// The name cannot be resolved.
 pub fn resolve(address: &HostPort) -> std::io::Result<Vec<SocketAddr>> {
     Ok((&*address.host, address.port).to_socket_addrs()?.collect())
 }
@@ -569,10 +569,10 @@ pub(crate) fn listen(bind: SocketAddr, advertise: Option<HostPort>) -> Listen {
     }
 }
 
-/// The name of a node that is given none.
+/// The default node name: the machine's host name.
 ///
 /// # Errors
-/// [`Exit::Usage`] if the machine's name is no name of a node.
+/// [`Exit::Usage`] if the host name is not a valid node name.
 pub fn host_name() -> Result<Name, Failure> {
     let uname = rustix::system::uname();
     let text = uname.nodename().to_string_lossy();

@@ -1,4 +1,4 @@
-//! What is wrong with a configuration, and where.
+//! Configuration errors and their locations.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ pub enum Origin {
     Variable(String),
     /// A file.
     File(Place),
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
 }
 
 impl Origin {
-    /// The word for its kind.
+    /// The name of this kind of source.
     pub fn kind(&self) -> &'static str {
         match self {
             Origin::Flag(_) => "flag",
@@ -41,19 +41,19 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A place in a file.
+/// A position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The file, as it was named.
     pub file: PathBuf,
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// In characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: usize,
 }
 
 impl Place {
-    /// Of a byte of the file's text.
+    /// The position of a byte offset in the file's text.
     pub fn of(file: &Path, text: &str, byte: usize) -> Place {
         let mut end = byte.min(text.len());
         while !text.is_char_boundary(end) {
@@ -75,16 +75,16 @@ impl fmt::Display for Place {
     }
 }
 
-/// One thing that is wrong.
+/// One configuration error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Where; [`Origin::Default`] if it is nowhere in particular.
+    /// Its location, or [`Origin::Default`] if it has none.
     pub origin: Origin,
-    /// Of which key, if it is one key's.
+    /// The key, if the error concerns a single one.
     pub key: Option<&'static str>,
-    /// What is wrong, and why.
+    /// The error message.
     pub error: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub hint: String,
 }
 
@@ -101,7 +101,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Everything that is wrong; never empty.
+/// All errors of a configuration. The list is never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problems(pub Vec<Problem>);
 
@@ -140,7 +140,7 @@ impl From<Problems> for Failure {
     }
 }
 
-/// The known word that is nearest to a wrong one, if one is near enough to be meant.
+/// The known word that is closest to a misspelled one, if it is close enough to suggest.
 pub fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let plain = |text: &str| text.to_lowercase().replace(['-', '_', '.'], "");
     let wrong = plain(wrong);
@@ -151,7 +151,7 @@ pub fn nearest<'a>(wrong: &str, known: impl Iterator<Item = &'a str>) -> Option<
         .map(|(_, word)| word)
 }
 
-/// How many characters must be changed, added or removed to make one word of the other.
+/// The edit distance between two words.
 fn distance(one: &str, other: &str) -> usize {
     let other: Vec<char> = other.chars().collect();
     let mut row: Vec<usize> = (0..=other.len()).collect();

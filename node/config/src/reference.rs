@@ -1,4 +1,5 @@
-//! The page of all keys, made of the table. `docs/configuration.md` holds it, and a test compares.
+//! Generates the reference page from the table of keys. A test compares it with
+//! `docs/configuration.md`.
 
 use shoal_host::telemetry::log::PARTS;
 

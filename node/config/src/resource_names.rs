@@ -1,4 +1,4 @@
-//! Names of resources, as they stand in the resources of agents.
+//! A list of resource names, as used in the resources of agents.
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@ impl ConfiguredResources {
     /// Reads Mesos' text form, or a JSON list of its `Resource` messages.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// The reason why the text is invalid.
     pub fn parse(text: &str) -> Result<ConfiguredResources, String> {
         if !text.trim_start().starts_with('[') {
             return ConfiguredResources::parse_pairs(text);
@@ -34,7 +34,7 @@ impl ConfiguredResources {
     /// Reads only the text form.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// The reason why the text is invalid.
     pub fn parse_pairs(text: &str) -> Result<ConfiguredResources, String> {
         let amounts = Resources::parse(text).map_err(|error| error.to_string())?;
         let names = text.split(';').filter_map(|it| it.split([':', '(']).next());

@@ -1,4 +1,5 @@
-//! How much of its disk an agent leaves to what tasks write, in the words of Mesos where that has one.
+//! The settings that limit the disk usage of an agent's tasks. They use the flag names of Mesos
+//! where one exists.
 
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
 use shoal_api::size;
@@ -33,7 +34,7 @@ impl Setting for MachineLog {
     }
 }
 
-/// The one text of a value.
+/// Parses a value that consists of one string.
 fn single<T>(texts: &[String], read: fn(&str) -> Result<T, String>) -> Result<T, String> {
     match texts {
         [text] => read(text),

@@ -1,4 +1,4 @@
-//! The domain that a node answers for by DNS.
+//! The domain that a node's DNS server serves.
 
 use shoal_api::zone::Zone;
 

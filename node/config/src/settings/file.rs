@@ -10,18 +10,18 @@ use crate::limits::{CONFIG_FILE_BYTES, CONFIG_PROBLEMS};
 use crate::problem::{Origin, Place, Problem, nearest};
 use crate::settings::KEYS;
 
-/// A value as it stands in a file: one text, or the items of a list.
+/// A value in a file: one string, or the items of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Of which key.
+    /// The key's name.
     pub key: &'static str,
-    /// What is written.
+    /// The value's strings.
     pub texts: Vec<String>,
-    /// Where.
+    /// The value's position.
     pub place: Place,
 }
 
-/// Reads a file from disk: what it says, and everything that is wrong with it.
+/// Reads a file from disk, and returns its entries and its errors.
 pub fn read(file: &Path) -> (Vec<Entry>, Vec<Problem>) {
     match shoal_host::text::read_file(file, CONFIG_FILE_BYTES) {
         Ok(text) => parse(file, &text),
@@ -37,8 +37,8 @@ pub fn read(file: &Path) -> (Vec<Entry>, Vec<Problem>) {
     }
 }
 
-/// Reads a file's text: what it says, and what is wrong with it, in the order of the file, up to
-/// [`CONFIG_PROBLEMS`]. What is no TOML says nothing.
+/// Parses a file's text. Returns its entries, and up to [`CONFIG_PROBLEMS`] errors in file order.
+/// Invalid TOML yields no entries.
 pub fn parse(file: &Path, text: &str) -> (Vec<Entry>, Vec<Problem>) {
     let place = |byte| Place::of(file, text, byte);
     let (table, errors) = DeTable::parse_recoverable(text);
@@ -111,7 +111,7 @@ fn unknown(name: &str, value: &DeValue<'_>, at: Place) -> Problem {
     }
 }
 
-/// The texts of a value, if it has that shape.
+/// The strings of a value, if it has this shape.
 fn texts(shape: Shape, value: &DeValue<'_>) -> Option<Vec<String>> {
     match shape {
         Shape::Text => value.as_str().map(|text| vec![text.to_owned()]),
@@ -130,7 +130,7 @@ fn texts(shape: Shape, value: &DeValue<'_>) -> Option<Vec<String>> {
     }
 }
 
-/// The items of a list in one text.
+/// Splits a comma-separated list.
 pub fn split(text: &str) -> Vec<String> {
     let items = text.split(',').map(str::trim);
     items
@@ -151,7 +151,7 @@ fn kind(value: &DeValue<'_>) -> &'static str {
     }
 }
 
-/// A line that would be right.
+/// An example of a valid line for a key.
 fn example(key: &Key) -> String {
     let value = match key.shape {
         Shape::Text => "\"…\"",

@@ -1,4 +1,4 @@
-//! The flags of a node: one for each key, made of the table.
+//! The flags of a node, one for each key, generated from the table of keys.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,18 +11,18 @@ use super::layers::{DEFAULT_FILE, FILE_VARIABLE};
 use crate::key::{Key, Shape, Standard};
 use crate::settings::KEYS;
 
-/// What was given on a command line; nothing of it is checked yet.
+/// The flags from a command line, not validated yet.
 #[derive(Clone, Debug, Default)]
 pub struct NodeFlags {
     /// The file to read; an empty path means none.
     pub config: Option<PathBuf>,
-    /// The texts that were given for each key.
+    /// The strings that were given for each key.
     pub given: BTreeMap<&'static str, Vec<String>>,
-    /// Whether to end when standard input does.
+    /// Whether to exit when standard input closes.
     pub lifeline: bool,
 }
 
-/// The flag of each key, which clap wants to live as long as the program.
+/// The flag of each key. clap needs them with a static lifetime.
 static FLAGS: LazyLock<Vec<String>> = LazyLock::new(|| KEYS.iter().map(Key::flag).collect());
 
 impl Args for NodeFlags {
@@ -102,7 +102,8 @@ impl FromArgMatches for NodeFlags {
 
 #[cfg(any(test, feature = "fuzzing"))]
 impl NodeFlags {
-    /// The flags of a command line. Only those of a node are made: all commands together take a megabyte.
+    /// Parses a command line. It builds only a node's flags, because the full command tree takes a
+    /// megabyte.
     pub fn of(arguments: &[&str]) -> NodeFlags {
         let command = NodeFlags::augment_args(Command::new("node").no_binary_name(true));
         let matches = command.try_get_matches_from(arguments);

@@ -1,4 +1,5 @@
-//! Where values come from: flags before the environment before a file before the defaults.
+//! Merges the sources of settings. In order of precedence: flags, the environment, a file, the
+//! defaults.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,11 +12,11 @@ use crate::key::{Key, Setting, Shape, Standard};
 use crate::problem::{Origin, Problem, nearest};
 use crate::settings::KEYS;
 
-/// The file that is read when nobody names another one, if it is there.
+/// The default configuration file. It is read only if it exists.
 pub const DEFAULT_FILE: &str = "/etc/shoal/shoal.toml";
 /// The variable that names the file.
 pub const FILE_VARIABLE: &str = "SHOAL_CONFIG";
-/// The keys in which `:PORT` stands for that port on the address of `bind`.
+/// The keys in which `:PORT` means that port on the address of `bind`.
 pub(crate) const LISTENERS: [&str; 8] = [
     "gossip",
     "peer",
@@ -38,7 +39,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "SHOAL_TOKEN",
 ];
 
-/// What was said about each key, the strongest word only.
+/// The value of each key from the source with the highest precedence.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
     said: BTreeMap<&'static str, Said>,
@@ -46,7 +47,7 @@ pub struct Layers {
     pub(crate) host: Option<IpAddr>,
     /// The file that was read.
     pub file: Option<PathBuf>,
-    /// What was said and cannot be understood.
+    /// The errors in the sources.
     pub problems: Vec<Problem>,
 }
 
@@ -57,7 +58,7 @@ struct Said {
 }
 
 impl Layers {
-    /// Everything that counts for a node that is started with these flags in this environment.
+    /// Collects all sources for a node that starts with these flags in this environment.
     pub fn gather(flags: &NodeFlags, environment: impl Fn(&str) -> Option<OsString>) -> Layers {
         let file = match (&flags.config, environment(FILE_VARIABLE)) {
             (Some(file), _) => (!file.as_os_str().is_empty()).then(|| file.clone()),
@@ -101,12 +102,12 @@ impl Layers {
         layers
     }
 
-    /// What a file says, and nothing else.
+    /// Reads only a file.
     pub fn of_file(file: &Path) -> Layers {
         Layers::of_entries(file, file::read(file))
     }
 
-    /// What was found in a file.
+    /// Builds the layers from a file's entries.
     pub fn of_entries(
         file: &Path,
         (entries, problems): (Vec<file::Entry>, Vec<Problem>),
@@ -148,7 +149,7 @@ impl Layers {
         said.map_or(Origin::Default, |said| said.origin.clone())
     }
 
-    /// A key's value; a wrong one is remembered as a problem.
+    /// Parses a key's value. An invalid one is added to `problems`.
     pub fn value<T: Setting>(&self, name: &'static str, problems: &mut Vec<Problem>) -> Option<T> {
         let key = KEYS.iter().find(|key| key.name == name);
         let key = key.expect("a setting is made of a key");
@@ -198,7 +199,7 @@ fn text_of(key: &Key, text: &str) -> Vec<String> {
     }
 }
 
-/// Variables that look like keys of a node and are none, each with what may have been meant.
+/// The environment variables that look like a node's keys but are unknown, each with a suggestion.
 pub fn misspelt(variables: impl Iterator<Item = String>) -> Vec<(String, String)> {
     let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
     let strange = variables.filter(|name| {
@@ -254,7 +255,7 @@ mod tests {
         assert_eq!(kinds, ["flag", "variable", "file", "default"]);
     }
 
-    /// A value of each key that is no default.
+    /// A non-default value for each key.
     const SAMPLES: &[(&str, &str)] = &[
         ("name", "n"),
         ("data", "/d"),

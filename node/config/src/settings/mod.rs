@@ -1,5 +1,5 @@
-//! The one table of all keys. Flag, key, variable, default, unit, range and documentation all come
-//! from here, so that none of them can say something else than the others.
+//! The table of all keys. Each flag, file key, environment variable, default, unit, range and
+//! description is generated from it, so they cannot disagree.
 
 pub mod file;
 pub mod flags;
@@ -54,13 +54,13 @@ use crate::upgrade_keys::UpgradeKeys;
 
 macro_rules! settings {
     ($($field:ident: $type:ty, $default:ident($text:literal), $reload:ident, $help:literal;)*) => {
-        /// What one node is told: a value for every key.
+        /// The settings of one node: a value for every key.
         #[derive(Clone, Debug)]
         pub struct Settings {
             $(#[doc = $help] pub $field: $type,)*
         }
 
-        /// All keys, in the order in which people read them.
+        /// All keys, in the order of the documentation.
         pub const KEYS: &[Key] = &[$(Key {
             name: stringify!($field),
             shape: <$type as Setting>::SHAPE,
@@ -73,10 +73,10 @@ macro_rules! settings {
         }),*];
 
         impl Settings {
-            /// The values that the layers give.
+            /// Parses the values of the layers.
             ///
             /// # Errors
-            /// Everything that was said and cannot be understood.
+            /// All invalid values.
             pub fn of(layers: &Layers) -> Result<Settings, Vec<Problem>> {
                 let mut problems = layers.problems.clone();
                 $(let $field: Option<$type> = layers.value(stringify!($field), &mut problems);)*
@@ -86,7 +86,7 @@ macro_rules! settings {
                 }
             }
 
-            /// The texts of every key's value, in the order of [`KEYS`].
+            /// The strings of every key's value, in the order of [`KEYS`].
             pub fn texts(&self) -> Vec<Vec<String>> {
                 vec![$(self.$field.texts()),*]
             }
@@ -391,7 +391,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// What they say about keys of the gossip.
+    /// The settings for the gossip keys.
     pub fn keys(&self) -> keyring::Given {
         keyring::Given {
             policy: self.gossip_encryption.0,
@@ -401,7 +401,7 @@ impl Settings {
     }
 }
 
-/// The values as arguments of a `shoal node` process; what is as by default is left out.
+/// The settings as arguments of `shoal node`. Default values are omitted.
 pub fn arguments(settings: &Settings) -> Vec<String> {
     let standard = Settings::default().texts();
     let all = KEYS.iter().zip(settings.texts()).zip(standard);
