@@ -1,4 +1,4 @@
-//! The ledger of a node that does not run, and whether the masters that it names still live.
+//! Reads the ledger of a stopped node, and checks whether its masters are still running.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use shoal_master::incarnation::{self, Replayed};
 use shoal_quorum::Recovered;
 use shoal_v1::quorum::Quorum;
 
-/// A stopped master's data directory, held so that the node cannot start meanwhile.
+/// A stopped master's data directory, locked so that the node cannot start meanwhile.
 #[derive(Debug)]
 pub struct AtRest {
     /// The directory.
     pub directory: DataDirectory,
     /// Its log.
     pub recovered: Recovered,
-    /// What the log amounts to.
+    /// The state after replaying the log.
     pub replayed: Replayed,
 }
 
-/// Waits until no other life gets this number: of two tries within a minute the second would take for its own
-/// what the first one began.
+/// Waits until no other attempt can get this incarnation number. Otherwise a second attempt within
+/// the same minute would mistake the first one's incarnation for its own.
 pub fn settle(life: Incarnation) {
     let Some(end) = incarnation::settled(life, clock::calendar()) else {
         return;
@@ -42,10 +42,11 @@ pub fn settle(life: Incarnation) {
 }
 
 impl AtRest {
-    /// Reads it.
+    /// Locks and reads a data directory.
     ///
     /// # Errors
-    /// The node runs, the directory is no master's, or it is damaged or newer.
+    /// The node is running, the directory is not a master's, or it is damaged or from a newer
+    /// release.
     pub fn read(folder: &Path) -> Result<AtRest, Failure> {
         let directory = DataDirectory::hold(folder).map_err(|error| failed(&error))?;
         let sign = Sign::of("reading the log");
@@ -76,7 +77,7 @@ impl AtRest {
     }
 }
 
-/// How many agents, frameworks and tasks a ledger holds, for people.
+/// A human-readable count of a ledger's agents, frameworks and tasks.
 pub fn contents(state: &State) -> String {
     let agents = state.offers.agents().count();
     let frameworks = state.offers.frameworks().count();
@@ -96,18 +97,18 @@ pub fn finalize_note(state: &State) -> String {
     )
 }
 
-/// How a master of the ledger answers.
+/// The state of one of the ledger's masters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// It knows a leader: the cluster lives.
+    /// It knows a leader, so the cluster is running.
     Led,
     /// It runs, and knows no leader.
     Leaderless,
-    /// Nothing of this cluster answers there.
+    /// No node of this cluster responds at its address.
     Silent,
 }
 
-/// Asks a master whether the cluster lives.
+/// Asks a master whether the cluster is running.
 ///
 /// # Errors
 /// A TLS node runs there and cannot be asked. It may have a leader.
@@ -135,10 +136,10 @@ fn life_of(cluster: ClusterId, http: &str) -> Result<Life, Failure> {
     })
 }
 
-/// A master by name, where its API is, and how it answered.
+/// A master's name, its API address and its state.
 pub type Asked = (String, String, Life);
 
-/// Asks masters, given by name and address, and refuses if the cluster lives.
+/// Queries masters, given by name and address, and fails if the cluster is running.
 ///
 /// # Errors
 /// One of them knows a leader.
@@ -162,7 +163,7 @@ pub fn refuse_living(
     Ok(asked)
 }
 
-/// How long ago a time was, for people.
+/// How long ago a time was, in human-readable form.
 pub fn ago(then: Timestamp, now: Timestamp) -> String {
     let seconds = now.as_nanos().saturating_sub(then.as_nanos()) / 1_000_000_000;
     match seconds {
@@ -174,7 +175,7 @@ pub fn ago(then: Timestamp, now: Timestamp) -> String {
     }
 }
 
-/// A failure that says itself what to do.
+/// A failure whose message already includes the remedy.
 pub fn failed(error: &dyn std::fmt::Display) -> Failure {
     Failure::new(Exit::Failed, error.to_string(), "")
 }

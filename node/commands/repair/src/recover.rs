@@ -1,7 +1,8 @@
-//! `shoal quorum recover`: a quorum of one out of a survivor's disk, when most masters are lost.
+//! `shoal quorum recover`: forms a single-master quorum from a survivor's disk after a majority of
+//! masters is lost.
 //!
-//! What is forced is one record at the end of the log (`Recovered::force_alone`); until it is durable
-//! nothing changed.
+//! The recovery is one record at the end of the log (`Recovered::force_alone`). Nothing changes
+//! until that record is durable.
 
 use std::fmt::Write as _;
 use std::io::{self, BufRead, IsTerminal, Write as _};
@@ -19,21 +20,21 @@ use shoal_master::{Identity, MasterInfo, incarnation};
 
 use crate::offline::{Asked, AtRest, Life, ago, contents, failed, refuse_living, settle};
 
-/// Everything that the operator is to know before it is done.
+/// The information that the operator sees before confirming.
 struct Plan {
     rest: AtRest,
     identity: Identity,
     life: Incarnation,
-    /// What the operator types to go on.
+    /// The name that the operator must type to confirm.
     name: String,
     others: Vec<Asked>,
     nameless: usize,
 }
 
-/// Shows what would be lost, asks, and does it.
+/// Shows what would be lost, asks for confirmation, and recovers.
 ///
 /// # Errors
-/// It is not needed, not possible, or not confirmed: nothing changed.
+/// Recovery is not needed, not possible or not confirmed. Nothing has changed.
 pub fn run(form: OutputForm, data: &Path, sure: bool) -> Result<(), Failure> {
     let plan = Plan::make(AtRest::read(data)?)?;
     say(plan.text().trim_end());
@@ -117,7 +118,7 @@ impl Plan {
                 Life::Leaderless => "RUNS, without a leader",
                 Life::Led => "has a leader",
             };
-            // Writing into a text never fails.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "removes     {name} at {http}, which {is}");
         }
         if self.nameless > 0 {
@@ -169,7 +170,7 @@ impl Plan {
     }
 }
 
-/// Has the operator type the master's name.
+/// Asks the operator to type the master's name.
 fn ask(name: &str) -> Result<(), Failure> {
     let unsure = || {
         Failure::new(
@@ -183,7 +184,7 @@ fn ask(name: &str) -> Result<(), Failure> {
     }
     let question = format!("\nType the name of this master, {name}, to continue:");
     let mut line = String::new();
-    // Who sees no question gives no answer.
+    // If the prompt cannot be shown, the recovery counts as not confirmed.
     let read = io::stderr()
         .write_all(question.as_bytes())
         .and_then(|()| io::stderr().flush())

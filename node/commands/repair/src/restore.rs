@@ -1,7 +1,7 @@
-//! `shoal restore`: a data directory of the first master of a new life, out of a backup.
+//! `shoal restore`: creates the data directory of a new incarnation's first master from a backup.
 //!
-//! The identity is written last: what an interrupted restore leaves is no node, and is refused as a
-//! folder that is not empty.
+//! The identity is written last. So an interrupted restore leaves no usable node, and its directory
+//! is rejected as not empty.
 
 use std::path::Path;
 
@@ -25,10 +25,10 @@ use shoal_v1::warning::Code;
 
 use crate::offline::{Life, ago, contents, failed, finalize_note, refuse_living, settle};
 
-/// Restores.
+/// Restores a backup.
 ///
 /// # Errors
-/// The file is no good backup, the folder is not empty, or the cluster lives.
+/// The file is not a valid backup, the directory is not empty, or the cluster is running.
 pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
     let backup = Backup::open(&flags.file).map_err(|error| failed(&error))?;
     let header = backup.header().clone();
@@ -95,7 +95,7 @@ impl From<shoal_disk::DirectoryError> for Aborted {
     }
 }
 
-/// Writes snapshot and log, and reads both back as a start would.
+/// Writes the snapshot and the log, and reads both back as a starting node would.
 fn fill(
     directory: &DataDirectory,
     backup: &mut Backup,
@@ -125,7 +125,7 @@ fn fill(
         progress.show(backup.offset(), size);
     }
     snapshot.finish().map_err(refused)?;
-    // The line of the bytes makes room for the next.
+    // Clear the progress line before the next message.
     drop(progress);
     settle(incarnation);
     let wall = clock::calendar();

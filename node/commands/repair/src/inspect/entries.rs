@@ -1,5 +1,5 @@
-//! Entries of the log, decoded to commands. An index that was written more than once comes more than
-//! once, in the order of the writing: the last is what counts.
+//! Decodes log entries to commands. An index that was written several times is listed each time, in
+//! write order. The last one is in effect.
 
 use std::fmt::Write as _;
 use std::ops::RangeInclusive;
@@ -10,10 +10,10 @@ use shoal_ledger::{Command, Entry};
 use shoal_master::LedgerCommand;
 use shoal_quorum::{EntryKind, LogEntry};
 
-/// Bytes of one command's text in the table; the document has all of it.
+/// The maximum length in bytes of a command in the table. The JSON document is not truncated.
 const TEXT_BYTES: usize = 400;
 
-/// The entries that were asked for, as they were found.
+/// The requested entries, in the order in which they were found.
 #[derive(Debug)]
 pub struct Wanted {
     range: Option<RangeInclusive<u64>>,
@@ -21,7 +21,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// None found yet.
+    /// Creates an empty collection for this range of indexes.
     pub fn new(range: Option<RangeInclusive<u64>>) -> Wanted {
         Wanted {
             range,
@@ -29,7 +29,7 @@ impl Wanted {
         }
     }
 
-    /// Keeps an entry if it was asked for.
+    /// Keeps an entry if it is in the requested range.
     pub fn show(&mut self, file: &Path, offset: u64, entry: &LogEntry) {
         let wanted = self.range.as_ref();
         if !wanted.is_some_and(|range| range.contains(&entry.index.0)) {
@@ -62,16 +62,16 @@ impl Wanted {
         self.found.push(document);
     }
 
-    /// What was found, if anything was asked for.
+    /// The entries as JSON, if any were requested.
     pub fn documents(&self) -> Option<&[Value]> {
         self.range.as_ref().map(|_| &self.found[..])
     }
 
-    /// The same for people.
+    /// The entries as human-readable text.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for entry in &self.found {
-            // Writing into a text never fails.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(
                 text,
                 "entry {} of term {}: {}",

@@ -1,4 +1,4 @@
-//! One file: a segment, a snapshot or a backup, described for people and for programs.
+//! Describes one log segment, snapshot or backup, as text and as JSON.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,19 +18,19 @@ use shoal_quorum::Membership;
 use super::entries::Wanted;
 use crate::offline::ago;
 
-/// A file that was looked at.
+/// The description of one file.
 #[derive(Debug)]
 pub struct Seen {
-    /// For people, some lines.
+    /// The human-readable form.
     pub text: String,
-    /// For programs.
+    /// The JSON form.
     pub document: Value,
     path: String,
     ending: Result<Ending, String>,
 }
 
 impl Seen {
-    /// What is wrong with it, if anything.
+    /// The file's damage, if it has any.
     pub fn damage(&self) -> Option<String> {
         let path = &self.path;
         match &self.ending {
@@ -62,7 +62,7 @@ impl Seen {
         let at = offset.map_or(String::new(), |offset| format!(", up to byte {offset}"));
         let mut text = format!("{kind} {path}\n");
         for (key, value) in lines {
-            // Writing into a text never fails.
+            // Writing to a `String` cannot fail.
             let _ = writeln!(text, "  {key:<12}{value}");
         }
         let _ = writeln!(text, "  {:<12}{state}{at}\n", "state");
@@ -88,7 +88,7 @@ fn told(result: io::Result<Ending>) -> Result<Ending, String> {
     result.map_err(|error| error.to_string())
 }
 
-/// The lowest and the highest of what it was shown.
+/// The minimum and the maximum of the values seen.
 #[derive(Clone, Copy, Debug, Default)]
 struct Range(Option<(u64, u64)>);
 
@@ -111,7 +111,7 @@ impl Range {
     }
 }
 
-/// A segment of the log; entries that are wanted are kept on the way.
+/// Describes a log segment, and collects its requested entries.
 pub fn segment(path: &Path, wanted: &mut Wanted) -> Seen {
     let (mut indexes, mut terms, mut sequences) =
         (Range::default(), Range::default(), Range::default());
@@ -267,7 +267,7 @@ fn members(membership: &Membership) -> (String, Value) {
     (line, document)
 }
 
-/// A snapshot.
+/// Describes a snapshot.
 pub fn snapshot(path: &Path) -> Seen {
     let mut chunks = Chunks::default();
     let read = read_snapshot(path, |offset, chunk| chunks.show(offset, &chunk));
@@ -289,7 +289,7 @@ pub fn snapshot(path: &Path) -> Seen {
     Seen::new(path, "snapshot", &lines, document, ending)
 }
 
-/// A backup.
+/// Describes a backup.
 pub fn backup(path: &Path) -> Seen {
     let mut chunks = Chunks::default();
     let mut lines = Vec::new();

@@ -1,7 +1,8 @@
-//! `shoal inspect`: what a node's files hold, without changing anything, also while the node runs.
+//! `shoal inspect`: shows the contents of a node's files. It changes nothing, and also works while
+//! the node runs.
 //!
-//! What lives here is which files there are, and how the whole is printed. What deliberately does not:
-//! reading them (`shoal_disk::inspect`), and one file's description (`file`).
+//! This module finds the files and prints the report. `shoal_disk::inspect` reads them, and `file`
+//! describes each one.
 
 mod entries;
 mod file;
@@ -20,13 +21,13 @@ use shoal_host::progress::during;
 use crate::offline::failed;
 use entries::Wanted;
 
-/// How often a log that its node writes is read again before what is missing counts as damage.
+/// How often the log of a running node is read before missing data counts as damage.
 const LOOKS: usize = 3;
 
-/// Looks at a path and prints what it is.
+/// Inspects a path and prints a report.
 ///
 /// # Errors
-/// It is nothing of Shoal's, cannot be read, or is damaged; what can be read is printed before.
+/// The path is not Shoal's data, cannot be read, or is damaged. The readable part is printed first.
 pub fn run(form: OutputForm, flags: &InspectFlags) -> Result<(), Failure> {
     let path = &flags.path;
     let cannot = |error| failed(&format!("cannot read {}: {error}", path.display()));
@@ -56,17 +57,17 @@ pub fn run(form: OutputForm, flags: &InspectFlags) -> Result<(), Failure> {
     }
 }
 
-/// Reads a file, or a folder of them, however large.
+/// Reads a file or a directory of files, of any size.
 fn read<T>(path: &Path, work: impl FnOnce() -> T) -> T {
     during(format!("reading {}", path.display()), work)
 }
 
-/// What was found, for people and for programs.
+/// The report, as text and as JSON.
 #[derive(Debug, Default)]
 struct Report {
     node: Option<Value>,
     files: Vec<file::Seen>,
-    /// What is wrong first.
+    /// The first damage that was found.
     damage: Option<String>,
 }
 
@@ -108,7 +109,8 @@ impl Report {
                 self.wrong(format!("cannot list {}: {error}", folder.display()));
             }
         }
-        // A node that writes meanwhile may have removed what was listed; what is wrong stays wrong.
+        // A running node may remove a file after it was listed. Real damage shows up in every
+        // attempt.
         let mut looks: Vec<_> = read(folder, || {
             (0..LOOKS).map_while(|_| recover(folder).err()).collect()
         });
@@ -151,7 +153,7 @@ impl Report {
                     | Value::Array(_)
                     | Value::Object(_) => value.to_string(),
                 };
-                // Writing into a text never fails.
+                // Writing to a `String` cannot fail.
                 let _ = writeln!(text, "{key:<11}{value}");
             }
             text.push('\n');
