@@ -1,4 +1,4 @@
-//! What an agent takes with many tasks, and how soon it has found them again after a sudden end.
+//! Measures an agent's memory with many tasks, and how soon it recovers them after a SIGKILL.
 
 use std::time::{Duration, Instant};
 
@@ -16,13 +16,13 @@ use crate::framework::{Framework, accept_for, offers, room_in};
 use crate::guest::failed;
 use crate::processes::{age, children, with_keeper};
 
-/// Tasks that one call launches at most.
+/// The maximum number of tasks in one launch call.
 const AT_ONCE: u32 = 100;
-/// How long an agent may come to rest.
+/// How long the agent gets to settle.
 const REST: Duration = Duration::from_secs(10);
-/// How soon it is looked again whether the agent is back.
+/// The polling interval while the agent restarts.
 const LOOK: Duration = Duration::from_millis(10);
-/// How long that may take.
+/// The timeout for the restart.
 const PATIENCE: Duration = Duration::from_secs(60);
 const MIB: f64 = 1_048_576.0;
 
@@ -36,11 +36,11 @@ struct Found {
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &AgentFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: 1,
-        // One that runs tasks, and one that does not.
+        // One agent runs tasks, and the other stays empty for comparison.
         agents: 2,
         resources: Some("cpus:100;mem:100000"),
     };
@@ -86,7 +86,7 @@ async fn measure(flags: &AgentFlags, cluster: &Cluster) -> Result<Found, Failure
     })
 }
 
-/// Starts tasks that do nothing on one agent, and says which that is.
+/// Starts idle tasks on one agent, and returns that agent.
 async fn launch<'a>(
     flags: &AgentFlags,
     cluster: &'a Cluster,
@@ -129,7 +129,7 @@ async fn launch<'a>(
     node.ok_or_else(|| failed(format!("no node has the address {place}")))
 }
 
-/// Waits until a killed agent has its session again, and says how long that took it from the begin of its process.
+/// Waits until a killed agent has a session again. Returns the time since its new process started.
 async fn back(cluster: &Cluster, agent: &Node, master: &str) -> Result<Duration, Failure> {
     let client = Client::new(master)?;
     let killed = Instant::now();

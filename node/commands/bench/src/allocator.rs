@@ -1,5 +1,5 @@
-//! The allocator over a ledger in memory: whole cycles, in which every agent is looked at and all of it is
-//! offered, and what one change costs.
+//! Measures the allocator on an in-memory ledger: full cycles, which offer all resources of every
+//! agent, and the cost of one change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::flags::AllocatorFlags;
 use crate::guest::failed;
 use crate::wire::ORIGIN;
 
-/// How many more agents there are in the last cluster than in the first; the one asked for is between.
+/// The three cluster sizes, as fractions of the requested number of agents.
 const SPREAD: [(u32, u32); 3] = [(1, 10), (1, 1), (5, 1)];
 
 /// Runs the measurement.
@@ -109,7 +109,7 @@ fn whole_cycles(flags: &AllocatorFlags, agents: u32) -> Result<Cycles, Failure> 
     Ok(Cycles { cycles, looks })
 }
 
-/// How long it takes, in microseconds, to offer an agent that was given back, while all others are offered.
+/// The time in microseconds to offer one declined agent again, while all others are offered.
 fn changes(flags: &AllocatorFlags) -> Result<Vec<f64>, Failure> {
     let mut offers = ledger(flags, flags.agents)?;
     let mut allocator = Allocator::new(Prng::new(1), &offers);
@@ -146,7 +146,7 @@ fn offer_all(offers: &mut Offers, allocator: &mut Allocator) -> Result<(), Failu
     }
 }
 
-/// Makes the offers of a plan, and lets the allocator see that.
+/// Applies the offers of a plan, and notifies the allocator.
 fn make(offers: &mut Offers, allocator: &mut Allocator, plan: Plan) -> Result<(), Failure> {
     let planned: Vec<AgentId> = plan.offers.iter().map(|offer| offer.agent).collect();
     let made = OffersCommand::OffersMade {
@@ -158,7 +158,7 @@ fn make(offers: &mut Offers, allocator: &mut Allocator, plan: Plan) -> Result<()
     Ok(())
 }
 
-/// What a leader tells its allocator of a command.
+/// Notifies the allocator of a command's effects, as a leader does.
 fn tell(allocator: &mut Allocator, effects: &[Effect]) {
     for effect in effects {
         if let Effect::AgentChanged { agent } = effect {
@@ -183,10 +183,11 @@ fn ledger(flags: &AllocatorFlags, agents: u32) -> Result<Offers, Failure> {
     Ok(offers)
 }
 
-/// Applies a command to a ledger in memory, as masters do: what they hold is what they read from their logs.
+/// Applies a command to an in-memory ledger. As on a master, the ledger holds data that was decoded
+/// from the encoded command.
 ///
 /// # Errors
-/// It is refused.
+/// The ledger rejects the command.
 pub(super) fn apply(
     offers: &mut Offers,
     position: u32,

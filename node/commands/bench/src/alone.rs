@@ -1,5 +1,4 @@
-//! One agent as a node runs it, and the master that it has a session with: this process is both, so that nothing of a
-//! ledger is in what is measured.
+//! Runs a real agent and a stub master in this process, so that the measurements include no ledger.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -37,29 +36,29 @@ const AGENT: AgentId = AgentId {
     origin: Origin(1),
     number: 0,
 };
-/// How long an agent may say nothing that is waited for.
+/// The timeout for an expected message from the agent.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How soon a master says that it lives: agents leave one that says nothing.
+/// The interval of the master's pings. Agents disconnect from a silent master.
 const PING: Duration = Duration::from_secs(2);
 
-/// A folder of a measurement; it goes with that.
+/// A temporary directory of a benchmark. It is removed on drop.
 #[derive(Debug)]
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// An empty one.
+    /// Creates an empty directory.
     ///
     /// # Errors
-    /// The disk's.
+    /// The directory cannot be created.
     pub fn new() -> Result<Folder, Failure> {
         let name = format!("shoal-bench-{}", std::process::id());
         let path = std::env::temp_dir().join(name);
-        // What is there already is somebody else's, and would be removed in the end.
+        // Fail if it exists: it would belong to another program, and would be removed at the end.
         fs::create_dir(&path).map_err(|error| failed(format!("{}: {error}", path.display())))?;
         fs::canonicalize(path).map(Folder).map_err(failed)
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.0
     }
@@ -67,28 +66,28 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // What cannot be removed is in the machine's folder for temporary files.
+        // Any leftovers are in the system's temporary directory.
         let _left = fs::remove_dir_all(&self.0);
     }
 }
 
-/// Where an agent lives, through all its lives.
+/// The state of an agent that survives its restarts.
 #[derive(Debug)]
 pub struct Home {
     folder: Folder,
     node: NodeId,
     isolation: Arc<Isolation>,
     lives: u64,
-    /// The keeper and all tasks end when this process does.
+    /// The lifeline, which stops the keeper and all tasks when this process exits.
     _line: UnixStream,
     far: OwnedFd,
 }
 
 impl Home {
-    /// Of an agent that holds its tasks so.
+    /// Creates the state of an agent with this isolation.
     ///
     /// # Errors
-    /// The kernel has no entropy, or no socket left.
+    /// The kernel provides no entropy, or no socket.
     pub fn new(folder: Folder, isolation: Isolation) -> Result<Home, Failure> {
         let (line, far) = UnixStream::pair().map_err(failed)?;
         Ok(Home {
@@ -101,22 +100,22 @@ impl Home {
         })
     }
 
-    /// The agent's own folder.
+    /// The agent's data directory.
     pub fn data(&self) -> PathBuf {
         self.folder.path().join("agent")
     }
 
-    /// By which the groups of its tasks are known on the machine.
+    /// The node id, which identifies the cgroups of its tasks on the machine.
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// By what it holds its tasks.
+    /// The isolation of its tasks.
     pub fn isolation(&self) -> &Isolation {
         &self.isolation
     }
 
-    /// The process that is the parent of its tasks; none if none runs.
+    /// The pid of the keeper, if one is running.
     pub fn keeper(&self) -> Option<i32> {
         let folder = self.data().join("keeper");
         let folder = folder.to_string_lossy().into_owned();
@@ -130,10 +129,10 @@ impl Home {
         })
     }
 
-    /// Starts the agent, and has a session with it.
+    /// Starts the agent, and opens a session with it.
     ///
     /// # Errors
-    /// It does not start, or says nothing.
+    /// The agent does not start, or does not respond.
     pub async fn live(&mut self) -> Result<Life, Failure> {
         self.lives += 1;
         let listener = TcpListener::bind("127.0.0.1:0").await.map_err(failed)?;
@@ -203,17 +202,17 @@ impl Home {
             ends: ExitReports::Plain,
             output_observer: None,
             storage: Storage {
-                // What a task leaves on the disk goes at the next look.
+                // A finished task's files are removed by the next garbage collection.
                 kept: Duration::ZERO,
                 ..Storage::default()
             },
         })
     }
 
-    /// Ends the keeper with all that it runs.
+    /// Stops the keeper and all its tasks.
     ///
     /// # Errors
-    /// It does not end.
+    /// The keeper does not exit.
     pub fn end(self) -> Result<(), Failure> {
         let folder = self.data().join("keeper");
         let end = Request::Shutdown { grace_ms: 0 };
@@ -244,7 +243,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
     }
 }
 
-/// An agent that runs, as its master sees it.
+/// A running agent, as its master sees it.
 #[derive(Debug)]
 pub struct Life {
     executor: AgentRuntime,
@@ -257,7 +256,7 @@ pub struct Life {
 }
 
 impl Life {
-    /// Has the agent run a program that asks for this, as the task with that number.
+    /// Launches a program with these demands as the task with this number.
     ///
     /// # Errors
     /// The connection broke.
@@ -294,7 +293,7 @@ impl Life {
         self.say(MasterMessage::Launch { fence, assignment }).await
     }
 
-    /// Has the agent forget the task with that number.
+    /// Tells the agent to forget the task with this number.
     ///
     /// # Errors
     /// The connection broke.
@@ -303,10 +302,10 @@ impl Life {
         self.say(MasterMessage::Forget { fence, task }).await
     }
 
-    /// The next update; the agent is told at once that it is durable.
+    /// The next status update. It is acknowledged as durable at once.
     ///
     /// # Errors
-    /// None comes within a minute.
+    /// No update arrives within a minute.
     pub async fn update(&mut self) -> Result<StatusUpdate, Failure> {
         let started = Instant::now();
         while started.elapsed() < PATIENCE {
@@ -325,10 +324,10 @@ impl Life {
         Err(failed("the agent sent no task status update"))
     }
 
-    /// Waits until the agent has taken in all that it was told.
+    /// Waits until the agent has processed all messages.
     ///
     /// # Errors
-    /// It does not within a minute.
+    /// That takes more than a minute.
     pub async fn settle(&mut self) -> Result<(), Failure> {
         self.say(MasterMessage::Ping).await?;
         let answered = async {
@@ -352,10 +351,10 @@ impl Life {
         postcard::from_bytes(&bytes).map_err(failed)
     }
 
-    /// Stops the agent; its tasks go on.
+    /// Stops the agent. Its tasks keep running.
     ///
     /// # Errors
-    /// It ends otherwise than well.
+    /// The agent does not stop cleanly.
     pub async fn end(mut self) -> Result<(), Failure> {
         self.stopper.stop();
         let ended = tokio::time::timeout(PATIENCE, self.executor.ended()).await;

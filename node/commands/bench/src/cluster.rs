@@ -1,4 +1,4 @@
-//! A development cluster as a child process, for the time of a measurement.
+//! Runs a development cluster as a child process for the duration of a benchmark.
 
 use std::fs::{self, File};
 use std::io;
@@ -21,12 +21,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::flags::ClusterFlags;
 use crate::tls::Tls;
 
-/// How long a cluster may take to be usable.
+/// How long a cluster may take to become ready.
 const START: Duration = Duration::from_secs(60);
-/// How long it may take to end.
+/// How long it may take to stop.
 const END: Duration = Duration::from_secs(20);
 
-/// A running cluster; it ends with this process, however that ends.
+/// A running cluster. It stops when this process exits, for any reason.
 #[derive(Debug)]
 pub struct Cluster {
     process: Child,
@@ -35,7 +35,7 @@ pub struct Cluster {
     nodes: Vec<Node>,
     lives: Lives,
     folder: PathBuf,
-    /// A folder that goes with it.
+    /// A temporary directory that is removed with the cluster.
     temporary: Option<PathBuf>,
     tls: Option<Tls>,
 }
@@ -49,17 +49,17 @@ pub enum Security {
     Tls,
 }
 
-/// Nodes that were started again, oldest first.
+/// The restarted nodes, oldest first.
 type Lives = Arc<Mutex<Vec<Node>>>;
 
-/// What a cluster is made of.
+/// The size of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// 1, 3 or 5.
     pub masters: u8,
-    /// One master and one agent are one process.
+    /// The number of agents. One master with one agent is a single process.
     pub agents: u8,
-    /// Of each agent; what the machine has by default.
+    /// The resources of each agent. By default, they are the machine's.
     pub resources: Option<&'static str>,
 }
 
@@ -73,10 +73,10 @@ impl Plan {
         }
     }
 
-    /// Has such a cluster for as long as something is measured of it.
+    /// Starts the cluster, runs a measurement on it, and stops it.
     ///
     /// # Errors
-    /// Those of the measurement; or the cluster does not start, or does not end.
+    /// The measurement fails, or the cluster does not start or stop.
     pub async fn run<T>(
         self,
         flags: &ClusterFlags,
@@ -116,22 +116,22 @@ impl Plan {
     }
 }
 
-/// One node of it.
+/// One node of the cluster.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its label.
+    /// Its name.
     pub name: String,
     /// Whether it is a master.
     pub master: bool,
     /// Whether it is an agent.
     pub agent: bool,
-    /// Its first process.
+    /// The pid of its first process.
     pub pid: i32,
     /// Its API.
     pub http: HostPort,
     /// Its peer port.
     pub peer: HostPort,
-    /// Where its data is.
+    /// Its data directory.
     pub data: PathBuf,
 }
 
@@ -142,7 +142,7 @@ pub struct Leader {
     pub peer: HostPort,
     /// Its process.
     pub pid: i32,
-    /// The term that it leads in.
+    /// Its Raft term.
     pub term: u64,
 }
 
@@ -150,10 +150,10 @@ fn failed(what: impl Into<String>) -> Failure {
     Failure::new(Exit::Failed, what, "")
 }
 
-/// Does something for a measurement, until somebody ends that: whoever calls this then removes what was made for it.
+/// Runs `work` until it finishes or a signal interrupts it. The caller then cleans up.
 ///
 /// # Errors
-/// Those of the work; or it was ended.
+/// The work fails or is interrupted.
 pub async fn unless_ended<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let listen = |kind| signal(kind).map_err(|error| failed(error.to_string()));
     let mut interrupt = listen(SignalKind::interrupt())?;
@@ -166,10 +166,10 @@ pub async fn unless_ended<T>(work: impl Future<Output = Result<T, Failure>>) -> 
 }
 
 impl Cluster {
-    /// Starts one.
+    /// Starts a cluster.
     ///
     /// # Errors
-    /// It is not usable within a minute.
+    /// It is not ready within a minute.
     async fn start(
         plan: Plan,
         security: Security,
@@ -246,43 +246,43 @@ impl Cluster {
         self.tls.as_ref()
     }
 
-    /// Its nodes, as they were started first.
+    /// Its nodes, as they were first started.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The process that a node has last.
+    /// The pid of a node's latest process.
     pub fn pid(&self, node: &Node) -> i32 {
         let lives = self.lives.lock().unwrap_or_else(PoisonError::into_inner);
         let last = lives.iter().rfind(|life| life.name == node.name);
         last.map_or(node.pid, |life| life.pid)
     }
 
-    /// Nodes that die stay dead until [`Cluster::revive`].
+    /// Suspends the restarts of dead nodes until [`Cluster::revive`].
     ///
     /// # Errors
-    /// The cluster has ended.
+    /// The cluster has stopped.
     pub fn hold(&self) -> Result<(), Failure> {
         self.signal(Signal::STOP)
     }
 
-    /// Dead nodes are started again, a second from now.
+    /// Resumes restarts. Dead nodes start again after a second.
     ///
     /// # Errors
-    /// The cluster has ended.
+    /// The cluster has stopped.
     pub fn revive(&self) -> Result<(), Failure> {
         self.signal(Signal::CONT)
     }
 
     fn signal(&self, signal: Signal) -> Result<(), Failure> {
-        // It was not waited for, so the pid is its own.
+        // The process has not been reaped, so its pid cannot have been reused.
         let pid = self.process.id().and_then(|pid| i32::try_from(pid).ok());
         let pid = pid.and_then(Pid::from_raw);
         let pid = pid.ok_or_else(|| failed("the cluster has exited"))?;
         kill_process(pid, signal).map_err(|error| failed(error.to_string()))
     }
 
-    /// Where its data is.
+    /// The cluster's data directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -296,8 +296,8 @@ impl Cluster {
         self.masters().map(|node| node.peer.clone()).collect()
     }
 
-    /// Asks until a master says that it leads itself: what others know of a leader that was just started
-    /// again may be of its life before.
+    /// Polls until a master reports that it is the leader itself. Other masters may have stale
+    /// information about a leader that has just restarted.
     ///
     /// # Errors
     /// There is none within a minute.
@@ -326,10 +326,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until every master's API answers that there is a leader.
+    /// Waits until every master's API reports a leader.
     ///
     /// # Errors
-    /// One of them does not within a minute.
+    /// One of them reports none within a minute.
     pub async fn whole(&self) -> Result<(), Failure> {
         let wait = async {
             for master in self.masters() {
@@ -343,12 +343,12 @@ impl Cluster {
             .map_err(|_| failed("a master did not report a leader within a minute"))
     }
 
-    /// Ends it and removes what it left on disk.
+    /// Stops the cluster and removes its data.
     ///
     /// # Errors
-    /// It does not end, or its folder stays.
+    /// It does not stop, or its directory cannot be removed.
     pub async fn end(mut self) -> Result<(), Failure> {
-        // It may be held, and may have ended already.
+        // It may be suspended, or may have exited already.
         let _gone = self.revive();
         let _gone = self.signal(Signal::TERM);
         tokio::time::timeout(END, self.process.wait())
@@ -363,9 +363,10 @@ impl Cluster {
     }
 }
 
-/// Makes a folder for the one of a cluster. What is in it lies far from all else on the disk, if the file system can do
-/// that: ext4 without a journal makes no file before it has looked at those near it that were deleted in the last
-/// minutes, and so would have the measurement before measured, too.
+/// Creates the parent of a cluster's directory, and asks the file system to place its contents far
+/// from other data (`TOPDIR`). Before ext4 without a journal creates a file, it scans the nearby
+/// inodes that were deleted in the last minutes. So the previous benchmark would otherwise slow
+/// this one down.
 pub(crate) fn make_around() -> io::Result<PathBuf> {
     let name = format!("shoal-bench-{}", std::process::id());
     let folder = std::env::temp_dir().join(name);
@@ -386,7 +387,8 @@ async fn spawn(dev: &mut Command, lives: &Lives) -> Result<(Child, Vec<Node>), F
     Ok((process, nodes))
 }
 
-/// Reads what `shoal dev` prints until it says that the cluster is usable. What it says of later lives goes to `lives`.
+/// Reads the output of `shoal dev` until the cluster is ready. Nodes that restart later are added
+/// to `lives`.
 async fn started(out: tokio::process::ChildStdout, lives: &Lives) -> Result<Vec<Node>, Failure> {
     let mut lines = BufReader::new(out).lines();
     let mut found = Vec::new();
@@ -414,7 +416,7 @@ async fn started(out: tokio::process::ChildStdout, lives: &Lives) -> Result<Vec<
     Err(failed("the cluster exited during startup"))
 }
 
-/// Reads the line by which `shoal dev` tells of a node.
+/// Parses the line in which `shoal dev` announces a node.
 fn node_of(line: &str) -> Option<Node> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let named = |name: &str| {
@@ -479,7 +481,7 @@ async fn ask_leader(tls: Option<&Tls>, master: &HostPort) -> Option<Leader> {
         .flatten()
 }
 
-/// A cluster that nobody is told of yet.
+/// A cluster id that is not known yet.
 pub fn no_cluster() -> std::sync::Arc<std::sync::OnceLock<ClusterId>> {
     std::sync::Arc::new(std::sync::OnceLock::new())
 }

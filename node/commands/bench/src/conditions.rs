@@ -1,26 +1,27 @@
-//! Under which conditions a figure was measured: the machine, its load, the build.
+//! Records the conditions of a measurement: the machine, its load and the build.
 
 use std::fmt;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-/// What a figure holds for.
+/// The conditions under which a figure was measured.
 #[derive(Clone, Debug)]
 pub struct Conditions {
     cores: usize,
-    /// What one core really does, in steps of its clock: shared machines are often slower than they say.
+    /// The measured clock rate of one core. Shared machines are often slower than their nominal
+    /// rate.
     gigahertz: f64,
     kernel: String,
     load_before: String,
     load_after: String,
-    /// The time of all cores until the measurement; then that of the measurement.
+    /// The CPU time of all cores: first the total before the measurement, then the part during it.
     ticks: Ticks,
     setup: Vec<String>,
 }
 
 impl Conditions {
-    /// Looks at the machine before a measurement.
+    /// Samples the machine before a measurement.
     pub fn before() -> Conditions {
         let uname = rustix::system::uname();
         let kernel = format!(
@@ -39,7 +40,7 @@ impl Conditions {
         }
     }
 
-    /// Looks again after it, and says what was measured on what.
+    /// Samples it again afterwards, and records the setup.
     #[must_use]
     pub fn after(mut self, setup: &[String]) -> Conditions {
         self.load_after = load();
@@ -48,7 +49,7 @@ impl Conditions {
         self
     }
 
-    /// As a document.
+    /// The conditions as JSON.
     pub fn to_json(&self) -> Value {
         json!({
             "cores": self.cores,
@@ -88,7 +89,7 @@ impl fmt::Display for Conditions {
 #[derive(Clone, Copy, Debug, Default)]
 struct Ticks {
     all: u64,
-    /// In which the host of a virtual machine ran others, though this one had work.
+    /// The time in which this virtual machine had work but its host ran others.
     steal: u64,
 }
 
@@ -98,7 +99,7 @@ impl Ticks {
     }
 
     fn parse(stat: &str) -> Ticks {
-        // What follows the eighth number is part of the first two.
+        // The columns after the eighth are included in the first two.
         let numbers = stat.split_whitespace().skip(1).take(8);
         let numbers: Vec<u64> = numbers.map_while(|word| word.parse().ok()).collect();
         Ticks {
@@ -119,9 +120,9 @@ impl Ticks {
     }
 }
 
-/// The clock at which one core works at the moment: the best of a few short turns of steps that wait for each
-/// other, each a multiplication and an exclusive or, which take four of its cycles on any processor of today; of
-/// sums the compiler would make fewer steps.
+/// Measures the current clock rate of one core, as the best of a few short runs of dependent steps.
+/// Each step is a multiplication and an XOR, which take four cycles on any current CPU. The
+/// compiler would collapse a chain of additions.
 fn gigahertz() -> f64 {
     const STEPS: u32 = 2_000_000;
     let turn = || {
@@ -137,7 +138,7 @@ fn gigahertz() -> f64 {
     f64::from(STEPS) * 4.0 / best.as_nanos().max(1) as f64
 }
 
-/// How this program was built, as far as it matters to figures.
+/// The properties of this build that affect the figures.
 fn build() -> &'static str {
     match cfg!(debug_assertions) {
         true => "assertions on",
@@ -145,14 +146,14 @@ fn build() -> &'static str {
     }
 }
 
-/// The load over the last minute: how many processes wanted a core.
+/// The one-minute load average.
 fn load() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let first = text.split_whitespace().next();
     first.map_or_else(|| "unknown".to_owned(), str::to_owned)
 }
 
-/// In milliseconds.
+/// Converts a duration to milliseconds.
 pub fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }

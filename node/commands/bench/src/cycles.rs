@@ -1,4 +1,4 @@
-//! What many tasks leave behind once they have ended: on the machine, in their agent and in its keeper.
+//! Measures what many finished tasks leak: on the machine, in the agent and in its keeper.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,20 +18,21 @@ use crate::flags::CyclesFlags;
 use crate::guest::failed;
 use crate::processes::memory;
 
-/// Tasks that run at most before anything is counted: what is made once is there then.
+/// The maximum number of warm-up tasks. They trigger the one-time allocations before the baseline
+/// is taken.
 const WARM_UP: u64 = 500;
-/// Tasks that run at one time.
+/// The number of concurrent tasks.
 const AT_ONCE: u64 = 50;
 const KIB: f64 = 1024.0;
-/// How long what has ended may take to be gone.
+/// How long the cleanup of finished tasks may take.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What there is at one moment.
+/// The resources in use at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Left {
-    /// That agent and keeper have open.
+    /// The open file descriptors of the agent and the keeper.
     descriptors: usize,
-    /// Their own memory, in bytes.
+    /// Their private memory, in bytes.
     memory: u64,
     groups: usize,
     mounts: usize,
@@ -42,7 +43,7 @@ struct Left {
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The benchmark cannot be set up, or one of its steps fails.
 pub(super) async fn run(flags: &CyclesFlags) -> Result<Measured, Failure> {
     let mut all = Isolator::STANDARD.to_vec();
     all.extend([Isolator::Namespaces, Isolator::NoNetwork]);
@@ -58,7 +59,7 @@ pub(super) async fn run(flags: &CyclesFlags) -> Result<Measured, Failure> {
     let started = Instant::now();
     cycle(&mut life, warm_up..warm_up + tasks).await?;
     let rate = tasks as f64 / started.elapsed().as_secs_f64();
-    // The next life looks for what is left of earlier ones, which one that goes on does once an hour.
+    // A restarted agent collects leftovers at once. A running agent does so only once an hour.
     life.end().await?;
     let mut life = home.live().await?;
     let after = settled(&home, &mut life).await?;
@@ -85,7 +86,7 @@ pub(super) async fn run(flags: &CyclesFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// Runs tasks with these numbers to their end, and has them forgotten.
+/// Runs the tasks with these numbers to completion, and tells the agent to forget them.
 async fn cycle(life: &mut Life, numbers: std::ops::Range<u64>) -> Result<(), Failure> {
     for first in numbers.clone().step_by(AT_ONCE as usize) {
         let some = first..(first + AT_ONCE).min(numbers.end);
@@ -110,13 +111,13 @@ async fn cycle(life: &mut Life, numbers: std::ops::Range<u64>) -> Result<(), Fai
     life.settle().await
 }
 
-/// What there is once nothing goes any more.
+/// The resources in use once the cleanup has finished.
 async fn settled(home: &Home, life: &mut Life) -> Result<Left, Failure> {
     let started = Instant::now();
     let mut last = Left::default();
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        // An agent leaves a master that says nothing.
+        // An agent disconnects from a silent master.
         life.settle().await?;
         let now = look(home)?;
         let is_still = Left { memory: 0, ..now } == Left { memory: 0, ..last };
@@ -165,7 +166,7 @@ fn groups(home: &Home) -> Vec<PathBuf> {
     .collect()
 }
 
-/// The folders of tasks, which lie so deep: `AGENT/frameworks/FRAMEWORK/executors/TASK`.
+/// Counts the sandboxes, which are at the depth of `AGENT/frameworks/FRAMEWORK/executors/TASK`.
 fn sandboxes(folder: &Path, depth: u32) -> usize {
     match depth {
         0 => 1,
@@ -176,7 +177,7 @@ fn sandboxes(folder: &Path, depth: u32) -> usize {
     }
 }
 
-/// What is in a folder; nothing if that is not there.
+/// The entries of a directory. A missing directory has none.
 fn entries(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).collect()

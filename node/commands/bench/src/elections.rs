@@ -1,4 +1,4 @@
-//! Elections while every core is busy and nobody is dead: each of them is one too many.
+//! Counts elections while every core is busy and no master has failed. Each one is spurious.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, Plan};
 use crate::figure::Figure;
 use crate::flags::ElectionsFlags;
 
-/// How often the term is asked for.
+/// How often the term is polled.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// Threads that keep cores busy until this is dropped.
@@ -51,7 +51,7 @@ impl Drop for Busy {
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &ElectionsFlags) -> Result<Measured, Failure> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let threads = flags.busy.unwrap_or(2 * cores).max(1);

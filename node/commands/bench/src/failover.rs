@@ -1,4 +1,5 @@
-//! From the leader's SIGKILL, or its SIGSTOP, to the next committed accept, at whoever leads then.
+//! Measures the time from the leader's SIGKILL or SIGSTOP to the next accept that the new leader
+//! commits.
 
 use std::time::{Duration, Instant};
 
@@ -15,24 +16,24 @@ use crate::flags::FailoverFlags;
 use crate::guest::{self, Guest, failed};
 use crate::ledger::Player;
 
-/// How often the accept is offered to every master that is left. Ours.
+/// How often the accept is sent to every remaining master. Ours.
 const ASK_EVERY: Duration = Duration::from_millis(2);
 /// How long a round may take.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What is done to the leader.
+/// How the leader fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blow {
-    /// Its connections break, so it is missed at once.
+    /// SIGKILL: its connections break, so the failure is detected at once.
     Kill,
-    /// It falls silent, and comes back after the round.
+    /// SIGSTOP: it stops responding, and resumes after the round.
     Stop,
 }
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &FailoverFlags) -> Result<Measured, Failure> {
     let measure = async |cluster: &Cluster| measure(flags, cluster).await;
     let plan = Plan::masters(flags.masters);
@@ -83,7 +84,7 @@ async fn measure(
     Ok((kills, stops))
 }
 
-/// One round: how long, in milliseconds, until something is committed again.
+/// Runs one round. Returns the milliseconds until the next commit.
 async fn strike(cluster: &Cluster, player: &mut Player, blow: Blow) -> Result<f64, Failure> {
     cluster.whole().await?;
     let leader = cluster.leader().await?;
@@ -113,8 +114,8 @@ async fn strike(cluster: &Cluster, player: &mut Player, blow: Blow) -> Result<f6
     Ok(milliseconds(gap))
 }
 
-/// Offers one command to every master until one of them says that it is in the ledger; the command
-/// keeps its request id, so it takes effect once.
+/// Sends one command to every master until one reports it as committed. The command keeps its
+/// request id, so it is applied once.
 pub(super) async fn anybody(
     guest: &Guest,
     left: &[HostPort],

@@ -1,7 +1,6 @@
-//! Figures, and how they are printed: each with what it was measured beside and under which
-//! conditions.
+//! Benchmark figures and their output. Each is printed with its reference value and its conditions.
 //!
-//! What deliberately does not live here: verdicts. Whether a figure is good is the reader's to say.
+//! This module does not judge whether a figure is good.
 
 use serde_json::{Value, json};
 use shoal_cli::output::OutputForm;
@@ -10,7 +9,7 @@ use shoal_host::failure::Failure;
 
 use crate::conditions::Conditions;
 
-/// Something else measured in the same run: a floor that physics sets here, or a peer.
+/// A value for comparison from the same run: a hardware limit, or a competing program.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reference {
     /// What was measured.
@@ -22,18 +21,18 @@ pub struct Reference {
 /// One measured number.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
-    /// The measurement's name, a dot, and which of its figures.
+    /// The benchmark's name, a dot and the figure's name.
     pub name: &'static str,
     /// The number.
     pub value: f64,
-    /// What it counts.
+    /// The unit.
     pub unit: &'static str,
-    /// What it is to be compared with.
+    /// The value to compare it with.
     pub reference: Option<Reference>,
 }
 
 impl Figure {
-    /// A figure that nothing is measured beside.
+    /// Creates a figure without a reference.
     pub fn new(name: &'static str, value: f64, unit: &'static str) -> Figure {
         Figure {
             name,
@@ -43,14 +42,14 @@ impl Figure {
         }
     }
 
-    /// Measured beside something else.
+    /// Adds a reference value.
     #[must_use]
     pub fn beside(mut self, what: &'static str, value: f64) -> Figure {
         self.reference = Some(Reference { what, value });
         self
     }
 
-    /// Figure over reference.
+    /// The figure divided by its reference.
     fn ratio(&self) -> Option<f64> {
         let reference = self.reference.as_ref()?;
         (reference.value != 0.0).then(|| self.value / reference.value)
@@ -79,22 +78,22 @@ impl Figure {
     }
 }
 
-/// What one run of `shoal bench` found.
+/// The results of one run of `shoal bench`.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The measurement's name.
     pub name: &'static str,
     /// In the order of their importance.
     pub figures: Vec<Figure>,
-    /// What the numbers hold for.
+    /// The conditions of the measurement.
     pub conditions: Conditions,
 }
 
 impl Report {
-    /// Prints it.
+    /// Prints the report.
     ///
     /// # Errors
-    /// Standard output is gone.
+    /// Standard output is closed.
     pub fn print(&self, form: OutputForm) -> Result<(), Failure> {
         match form {
             OutputForm::Json => print_json(&json!({
@@ -115,12 +114,12 @@ impl Report {
     }
 }
 
-/// The middle one of some numbers, the lower one of two; zero of none.
+/// The median. For an even count it is the lower one, and for an empty list zero.
 pub fn median(numbers: &[f64]) -> f64 {
     part(numbers, 50)
 }
 
-/// The number below which that many percent of them lie; zero of none.
+/// A percentile. It is zero for an empty list.
 pub fn part(numbers: &[f64], percent: usize) -> f64 {
     let mut sorted = numbers.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -132,7 +131,7 @@ fn rounded(value: f64) -> f64 {
     (value * 1e4).round() / 1e4
 }
 
-/// Three digits or more.
+/// Formats a value with at least three digits.
 fn shown(value: f64) -> String {
     match value.abs() {
         large if large >= 100.0 => format!("{value:.0}"),

@@ -1,4 +1,4 @@
-//! What the machine itself can do, measured in the same run: the floor beside a figure.
+//! Measures the machine's own limits in the same run, as a baseline for a figure.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -14,14 +14,14 @@ use crate::guest::failed;
 
 /// How many writes are timed.
 const WRITES: u64 = 200;
-/// A write as small as the disk takes it.
+/// The smallest write that the disk performs.
 const PAGE: usize = 4096;
 
-/// The median time, in milliseconds, of one durable write of so many bytes into a file whose room
-/// was made before: what any durable answer costs at least.
+/// The median time, in milliseconds, of one durable write of `bytes` to a preallocated file. It is
+/// the lower bound for any durable response.
 ///
 /// # Errors
-/// The folder cannot be written.
+/// The directory cannot be written.
 pub fn durable_write(folder: &Path, bytes: usize) -> Result<f64, Failure> {
     let path = folder.join(format!("shoal-bench-floor-{}", std::process::id()));
     let timed = time_writes(&path, bytes.next_multiple_of(PAGE));
@@ -48,7 +48,7 @@ fn time_writes(path: &Path, bytes: usize) -> std::io::Result<Vec<f64>> {
     Ok(times)
 }
 
-/// A process that does nothing, to be spawned.
+/// A command that exits at once.
 pub fn nothing() -> Command {
     let mut command = Command::new("/bin/true");
     command

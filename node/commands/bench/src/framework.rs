@@ -1,4 +1,4 @@
-//! A framework as a user's would be: the Mesos v1 scheduler API in JSON, over HTTP.
+//! A framework like a user's, which calls the Mesos v1 scheduler API in JSON over HTTP.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,12 +108,12 @@ impl Framework {
         Ok(framework)
     }
 
-    /// Its calls.
+    /// A handle for making its calls.
     pub fn caller(&self) -> Caller {
         self.caller.clone()
     }
 
-    /// The next event; heartbeats are passed over.
+    /// The next event, skipping heartbeats.
     ///
     /// # Errors
     /// The stream ends, or is silent for too long.
@@ -126,7 +126,7 @@ impl Framework {
         }
     }
 
-    /// The next event as it was written.
+    /// The next event, unparsed.
     ///
     /// # Errors
     /// The stream ends, or is silent for too long.
@@ -144,7 +144,7 @@ impl Framework {
         }
     }
 
-    /// The next event if one comes in time.
+    /// The next event, if one arrives in time.
     ///
     /// # Errors
     /// The stream ends.
@@ -166,7 +166,7 @@ impl Caller {
         self.send(connection, call.to_string()).await
     }
 
-    /// The same of a call that is written, and names its framework.
+    /// Like `call`, for a serialized call that already has the framework id.
     ///
     /// # Errors
     /// It is not answered with 202.
@@ -188,7 +188,7 @@ impl Caller {
         Ok(())
     }
 
-    /// Gives offers back, not to be made again for a while.
+    /// Declines offers, with a filter of `refuse` seconds.
     ///
     /// # Errors
     /// It is not answered with 202.
@@ -199,7 +199,7 @@ impl Caller {
             .await
     }
 
-    /// Acknowledges an update, if that is wanted.
+    /// Acknowledges an update, if it needs that.
     ///
     /// # Errors
     /// It is not answered with 202.
@@ -212,7 +212,7 @@ impl Caller {
         }
     }
 
-    /// The call that acknowledges an update, if that is wanted.
+    /// The call that acknowledges an update, if it needs that.
     pub fn acknowledgement(&self, status: &Status<'_>) -> Option<String> {
         let (id, uuid) = (&self.id, status.uuid?);
         let (agent, task) = (status.agent_id?, status.task_id);
@@ -222,10 +222,11 @@ impl Caller {
     }
 }
 
-/// What is needed of an update. Nothing else of it is built up: who measures takes his time from the cluster.
+/// The needed fields of an update. The rest is not parsed, because the benchmark shares its CPUs
+/// with the cluster.
 #[derive(Debug, Deserialize)]
 pub struct Status<'a> {
-    /// As Mesos names it.
+    /// The task's state, by its Mesos name.
     pub state: &'a str,
     task_id: &'a RawValue,
     agent_id: Option<&'a RawValue>,
@@ -233,10 +234,10 @@ pub struct Status<'a> {
 }
 
 impl<'a> Status<'a> {
-    /// Of an event, if that is an update.
+    /// Parses an event. Returns `None` unless it is an update.
     ///
     /// # Errors
-    /// It is no event.
+    /// The bytes are not an event.
     pub fn of(event: &'a [u8]) -> Result<Option<Status<'a>>, Failure> {
         #[derive(Deserialize)]
         struct Event<T> {
@@ -264,7 +265,7 @@ pub fn room_in(offers: &[Value]) -> u32 {
     (thousandths / 10.0) as u32
 }
 
-/// The accept of offers of one agent that launches tasks which end at once.
+/// An ACCEPT of one agent's offers that launches tasks which exit at once.
 pub fn accept(offers: &[Value], tasks: impl Iterator<Item = u32>) -> Value {
     let nothing = json!({"shell": false, "value": "/bin/true", "arguments": ["true"]});
     accept_for(offers, tasks, &nothing)
@@ -321,7 +322,7 @@ async fn speak_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> Result<Sender, Failure> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(failed)?;
-    // What ends it is told to whoever sends on it.
+    // A connection error reaches the caller through the sender.
     tokio::spawn(async move { drop(connection.await) });
     Ok(sender)
 }

@@ -1,4 +1,4 @@
-//! A guest at the peer port: it forwards commands to the leader and is told their outcomes.
+//! A guest on the peer port, which forwards commands to the leader and receives their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::cluster::no_cluster;
 use crate::tls::Tls;
 pub(super) use crate::tls::failed;
 
-/// Who the guest is; one identity for all its connections.
+/// The guest's identity, which all its connections share.
 #[derive(Clone, Debug)]
 pub struct Guest {
     identity: Identity,
@@ -72,7 +72,7 @@ impl Guest {
     /// A connection for commands.
     ///
     /// # Errors
-    /// Nobody answers there.
+    /// The master does not respond.
     pub async fn dial(&self, to: &HostPort) -> Result<Connection, Failure> {
         dial(&self.identity, to, Purpose::Forward)
             .await
@@ -84,7 +84,7 @@ impl Guest {
         self.encoded(LedgerCommand::Offers(command).encode())
     }
 
-    /// The same for one that is encoded.
+    /// Like `command`, for an encoded command.
     pub fn encoded(&mut self, (module, body): (ModuleNumber, Bytes)) -> Forwarded {
         self.counter += 1;
         let request = RequestId {
@@ -107,7 +107,7 @@ pub fn forward(lowest: u64, commands: Vec<Forwarded>) -> Bytes {
     Bytes::from(postcard::to_allocvec(&message).expect("a message can be encoded"))
 }
 
-/// The outcomes that a payload tells, with the counters of their commands.
+/// The outcomes in a payload, with the counters of their commands.
 pub fn outcomes(payload: &Bytes) -> Vec<(u64, Outcome)> {
     let Ok(LedgerMessage::Applied { outcomes }) = postcard::from_bytes(payload) else {
         return Vec::new();
@@ -144,7 +144,7 @@ pub async fn one(connection: &mut Connection, command: Forwarded) -> Result<Outc
 /// How many sessions are opened at one time.
 pub const OPENING: usize = 64;
 
-/// An agent that is played: it says hello, and runs nothing.
+/// A simulated agent. It opens a session, and runs no tasks.
 #[derive(Debug)]
 pub struct Played {
     /// What it presents on each connection.
@@ -158,7 +158,7 @@ pub struct Played {
 }
 
 impl Played {
-    /// One that no master has heard of.
+    /// Creates an agent with a new identity.
     ///
     /// # Errors
     /// The kernel has no entropy.
@@ -200,10 +200,10 @@ impl Played {
         tokio::task::spawn_blocking(certify).await.map_err(failed)?
     }
 
-    /// Opens a session with a master; its id comes with it.
+    /// Opens a session with a master, and returns the connection and the agent's id.
     ///
     /// # Errors
-    /// Nobody answers there, or the session is refused.
+    /// The master does not respond, or refuses the session.
     pub async fn open(&mut self, to: &HostPort) -> Result<(Connection, AgentId), Failure> {
         let mut connection = dial(&self.identity, to, Purpose::Session)
             .await
@@ -246,7 +246,7 @@ impl Played {
     }
 }
 
-/// Plays agents: each opens a session and answers pings until the connection ends.
+/// Simulates agents. Each opens a session, and answers pings until its connection closes.
 ///
 /// # Errors
 /// A session is refused.
@@ -288,8 +288,8 @@ pub async fn play_agents_with(
     Ok(agents)
 }
 
-/// Reads every frame until the cluster ends the session. What is no ping is not decoded: the core is
-/// shared with the masters, which agents do not do.
+/// Reads every frame until the cluster closes the session. Only pings are decoded, because
+/// simulated agents, unlike real ones, share the masters' CPUs.
 ///
 /// # Errors
 /// The connection breaks.

@@ -1,7 +1,7 @@
-//! What a cluster costs in which nothing happens: memory, CPU, and bytes on disk.
+//! Measures the memory, CPU and disk writes of an idle cluster.
 //!
-//! Writes are measured for a bounded time and told for a day; entries that come more seldom than
-//! that are missed, and said to be.
+//! Writes are measured for a limited time and extrapolated to a day. Entries that are rarer than
+//! that period are missed, and the report notes this.
 
 use std::time::{Duration, Instant};
 
@@ -16,12 +16,12 @@ use crate::processes::{Usage, family};
 use crate::tls::failed;
 use crate::usage::{self, DailyCost};
 
-/// How long a cluster may come to rest.
+/// How long the cluster gets to settle.
 const REST: Duration = Duration::from_secs(10);
 const DAY: f64 = 86_400.0;
 const MIB: f64 = 1_048_576.0;
 
-/// A node that was watched.
+/// A measured node.
 struct Watched {
     node: Node,
     pss: f64,
@@ -34,7 +34,7 @@ struct Watched {
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &IdleFlags) -> Result<Measured, Failure> {
     let directory = make_around().map_err(failed)?;
     let history = usage::replay_day(&directory, || Ok(()));
@@ -143,7 +143,7 @@ async fn watch_nodes(flags: &IdleFlags, cluster: &Cluster) -> Result<Vec<Watched
         .collect())
 }
 
-/// Declines for so long whatever is offered, each for as long as a framework does that says nothing.
+/// Declines all offers for the time `during`, each with the default filter duration.
 async fn decline_all(framework: &mut Framework, during: Duration) -> Result<(), Failure> {
     let caller = framework.caller();
     let until = Instant::now() + during;

@@ -1,5 +1,5 @@
-//! Many jobs, some of which are due: how late each begins by its own clock, what the leader needs for it, and how soon a
-//! child follows its parent.
+//! Measures many jobs, of which some are due: each run's start delay by its own clock, the load on
+//! the leader, and the delay between a parent and its child.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,17 +27,17 @@ use crate::guest::failed;
 use crate::limits::DEV_RESTART;
 use crate::processes::family;
 
-/// Connections by which jobs are written.
+/// The number of connections that create jobs.
 const WRITERS: u32 = 64;
-/// From the last job written until the first is due.
+/// The seconds from the creation of the last job until the first is due.
 const LEAD: f64 = 5.0;
-/// How long the last run may take to be seen.
+/// The timeout for the last run to appear.
 const LAST: Duration = Duration::from_secs(60);
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &JobsFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -88,7 +88,7 @@ async fn measure(flags: &JobsFlags, cluster: &Cluster) -> Result<Found, Failure>
     let fires = flags.rate * u32::try_from(flags.duration.as_secs()).unwrap_or(u32::MAX);
     let fires = fires.min(flags.schedules);
     let begun = Instant::now();
-    // Those that are not due come first, so that all are there when the first is.
+    // Create the idle jobs first, so that all jobs exist when the first is due.
     write(&first.http, fires..flags.schedules, idle).await?;
     let written = f64::from(flags.schedules - fires) / begun.elapsed().as_secs_f64().max(1e-9);
     let took = f64::from(fires) / written.max(1_000.0);
@@ -106,7 +106,7 @@ async fn measure(flags: &JobsFlags, cluster: &Cluster) -> Result<Found, Failure>
     let late = until_seen(&marks, fires as usize).await;
     let children = children(flags, &first.http, cluster.folder()).await?;
     let restart = match flags.masters {
-        // It shares its process with whoever would start it again.
+        // A single master runs in the process that would restart it.
         1 => None,
         _ => Some(restart(cluster).await?),
     };
@@ -120,7 +120,7 @@ async fn measure(flags: &JobsFlags, cluster: &Cluster) -> Result<Found, Failure>
     })
 }
 
-/// How long the leader takes, in milliseconds, from its start after a sudden end until it has the ledger again.
+/// The milliseconds from the leader's restart after a SIGKILL until it has loaded the ledger.
 async fn restart(cluster: &Cluster) -> Result<f64, Failure> {
     let leader = cluster.leader().await?;
     let node = cluster.nodes().iter().find(|node| node.peer == leader.peer);
@@ -144,13 +144,13 @@ async fn restart(cluster: &Cluster) -> Result<f64, Failure> {
     Ok(milliseconds(killed.elapsed().saturating_sub(DEV_RESTART)))
 }
 
-/// Waits until a moment of the calendar, in seconds.
+/// Waits until a wall-clock time, in seconds.
 pub(super) async fn until(seconds: f64) {
     let left = seconds - clock::calendar().as_seconds();
     sleep(Duration::from_secs_f64(left.max(0.0))).await;
 }
 
-/// Writes jobs by many connections at once.
+/// Creates jobs over many concurrent connections.
 async fn write(
     master: &HostPort,
     numbers: std::ops::Range<u32>,
@@ -175,7 +175,7 @@ async fn write(
     Ok(())
 }
 
-/// Has a master do something by Chronos' API.
+/// Sends a request to a master's Chronos API.
 pub(super) async fn send(
     connection: &mut Sender,
     master: &HostPort,
@@ -225,7 +225,7 @@ fn idle(number: u32) -> Value {
     json!({ "name": format!("idle-{number}"), "command": "true", "schedule": format!("R/{at}/PT1H") })
 }
 
-/// A job that is due once, and writes down when that was and when it began.
+/// A job that is due once, and records its scheduled time and its actual start.
 pub(super) fn due(number: u32, at: f64, marks: &str) -> Value {
     let at = Timestamp::from_nanos((at * 1e3) as i64 * 1_000_000);
     json!({
@@ -238,7 +238,7 @@ pub(super) fn due(number: u32, at: f64, marks: &str) -> Value {
     })
 }
 
-/// How late runs began, in milliseconds, once all of them have.
+/// Waits until all runs have started, and returns their start delays in milliseconds.
 pub(super) async fn until_seen(marks: &Path, count: usize) -> Vec<f64> {
     let end = Instant::now() + LAST;
     loop {
@@ -255,7 +255,7 @@ pub(super) async fn until_seen(marks: &Path, count: usize) -> Vec<f64> {
     }
 }
 
-/// From a parent's end to its child's begin, one after the other, in milliseconds.
+/// The milliseconds from each parent's exit to its child's start, along a chain of jobs.
 async fn children(
     flags: &JobsFlags,
     master: &HostPort,

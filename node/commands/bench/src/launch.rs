@@ -1,4 +1,4 @@
-//! From a framework's ACCEPT to its TASK_RUNNING, one task after the other.
+//! Measures the time from a framework's ACCEPT to its TASK_RUNNING, for one task at a time.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -14,13 +14,13 @@ use crate::framework::{Framework, accept, offers};
 use crate::guest::failed;
 use crate::{Measured, floor, tls};
 
-/// Tasks that are launched before any counts.
+/// The number of warm-up tasks.
 const WARM_UP: u32 = 5;
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &LaunchFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -87,7 +87,8 @@ async fn measure(flags: &LaunchFlags, cluster: &Cluster) -> Result<Vec<f64>, Fai
             match state {
                 "TASK_FINISHED" => break,
                 "TASK_STARTING" | "TASK_RUNNING" => {}
-                // Its offer was taken back at that moment, as when the agent goes to its home master.
+                // Its offer was rescinded at that moment, for example because the agent moved to
+                // its home master.
                 "TASK_DROPPED" => break,
                 other => {
                     return Err(failed(format!(
@@ -108,7 +109,7 @@ async fn measure(flags: &LaunchFlags, cluster: &Cluster) -> Result<Vec<f64>, Fai
     }
 }
 
-/// Takes the offers of an event, and drops those that are taken back.
+/// Stores the offers of an event, and drops the rescinded ones.
 fn hold(held: &mut VecDeque<Value>, event: &Value) {
     held.extend(offers(event));
     let rescinded = &event["rescind"]["offer_id"];

@@ -19,16 +19,17 @@ use crate::flags::LedgerFlags;
 use crate::guest::{self, Guest, failed};
 use crate::{Measured, floor, tls};
 
-/// An accept as small as one can be.
+/// The size of the smallest accept.
 const RECORD_BYTES: usize = 128;
-/// How long accepts run before they count.
+/// The warm-up time.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// Offers kept in store at least.
+/// The minimum number of offers in stock.
 const OFFERS: usize = 4_096;
-/// Offers made by one command: as a rule an allocator makes them in small groups, which hold up nobody.
+/// The number of offers in one command. An allocator normally makes them in small groups, which do
+/// not delay other commands.
 const GROUP: usize = 512;
 
-/// A framework with offers in store.
+/// A framework with a stock of offers.
 #[derive(Debug)]
 pub(super) struct Player {
     pub(super) guest: Guest,
@@ -37,7 +38,7 @@ pub(super) struct Player {
     origin: Origin,
     agents: Vec<AgentId>,
     made: u64,
-    /// What each offer and each task has.
+    /// The resources of each offer and each task.
     share: Resources,
     store: VecDeque<(OfferId, AgentId)>,
 }
@@ -79,7 +80,7 @@ impl Player {
         })
     }
 
-    /// Whether more offers are to be made.
+    /// Whether the stock of offers needs refilling.
     pub(super) fn is_short(&self) -> bool {
         self.store.len() < OFFERS
     }
@@ -90,7 +91,7 @@ impl Player {
         self.guest.command(command)
     }
 
-    /// The offers of the last [`Player::make`] are out: on a fresh cluster their numbers ascend.
+    /// Records the offers of the last [`Player::make`]. On a fresh cluster their ids are ascending.
     pub(super) fn made(&mut self, outcome: &Outcome) -> Result<(), Failure> {
         let Outcome::Offers(Ok(shoal_offers::Outcome::OffersMade { made, skipped: 0 })) = outcome
         else {
@@ -123,10 +124,10 @@ impl Player {
     }
 }
 
-/// The runtime of the measurement: one thread, as who measures takes its time from the masters.
+/// The benchmark's runtime. It has one thread, because it shares its CPUs with the masters.
 ///
 /// # Errors
-/// The kernel has no descriptors left.
+/// No file descriptor is free.
 pub(super) fn runtime() -> Result<Runtime, Failure> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().build().map_err(failed)
@@ -135,7 +136,7 @@ pub(super) fn runtime() -> Result<Runtime, Failure> {
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
     let measure = async |cluster: &Cluster| {
         let single = floor::durable_write(cluster.folder(), 1)?;
@@ -183,9 +184,9 @@ pub(super) async fn run(flags: &LedgerFlags) -> Result<Measured, Failure> {
     Ok(measured)
 }
 
-/// Accepts in a time.
+/// The accepts of one measurement period.
 pub(super) struct Counted {
-    /// Committed in a second.
+    /// Commits per second.
     pub(super) rate: f64,
     /// How long each took, in milliseconds.
     pub(super) latencies: Vec<f64>,
@@ -211,7 +212,7 @@ async fn measure_both(
     Ok((many, one))
 }
 
-/// Sends accepts for so long, so many at a time.
+/// Sends accepts for a given time, with `in_flight` of them outstanding.
 ///
 /// # Errors
 /// One of them launches nothing, or the connection breaks.
@@ -259,7 +260,7 @@ pub(super) async fn measure(
                 .await
                 .map_err(failed)?;
         }
-        // While the masters work, so that they do not wait for it.
+        // Prepare the next accepts while the masters work, so that they never wait.
         let missing = in_flight as usize - ready.len();
         ready.extend(std::iter::from_fn(|| player.encode_accept()).take(missing));
         let payload = connection.reader.next().await.map_err(failed)?;
@@ -282,7 +283,7 @@ pub(super) async fn measure(
     })
 }
 
-/// An accept that launched its task.
+/// Checks that an accept launched its task.
 fn is_accepted(outcome: &Outcome) -> Result<(), Failure> {
     match outcome {
         Outcome::Offers(Ok(shoal_offers::Outcome::Accepted {

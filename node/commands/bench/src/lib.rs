@@ -1,7 +1,7 @@
-//! Measurements that anybody can repeat: against a cluster of real processes that each starts itself,
-//! and ends before it prints.
+//! Repeatable benchmarks. Each starts its own cluster of real processes, and stops it before
+//! printing.
 //!
-//! What deliberately does not live here: verdicts. Figures are printed with their conditions.
+//! Figures are printed with their conditions, and are not judged.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -64,7 +64,7 @@ use conditions::Conditions;
 use figure::{Figure, Report};
 use flags::{BenchCommand, BenchFlags};
 
-/// What a measurement found, and on what.
+/// The figures of a benchmark, and its setup.
 struct Measured {
     figures: Vec<Figure>,
     setup: Vec<String>,
@@ -73,7 +73,7 @@ struct Measured {
 /// Runs one measurement, or lists them.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The benchmark cannot be set up, or one of its steps fails.
 pub fn run(flags: &BenchFlags, form: OutputForm) -> Result<ExitCode, Failure> {
     match &flags.command {
         _ if flags.list => list(form)?,

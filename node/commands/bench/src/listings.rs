@@ -1,4 +1,5 @@
-//! What a ledger of many tasks costs to be listed: Mesos' `/state` and its sisters, and the metrics.
+//! Measures the cost of listing a ledger with many tasks: Mesos' `/state`, related endpoints and
+//! the metrics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant as Clock};
@@ -33,7 +34,7 @@ use crate::{Measured, wire};
 /// Runs the measurement.
 ///
 /// # Errors
-/// The ledger refuses what is to be listed.
+/// The ledger rejects the test data.
 pub(super) fn run(flags: &ListingsFlags) -> Result<Measured, Failure> {
     let state = Arc::new(populated(flags)?);
     let id: Arc<str> = Arc::from(wire::ORIGIN.to_string());
@@ -101,7 +102,7 @@ pub(super) fn run(flags: &ListingsFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// How long one listing takes, beside a copy of its bytes.
+/// Times one listing, with a plain copy of its bytes as the reference.
 fn timed(
     name: &'static str,
     flags: &ListingsFlags,
@@ -123,7 +124,7 @@ fn timed(
     Ok(Figure::new(name, median(&wrote), "ms").beside("copying its bytes", median(&copied)))
 }
 
-/// A ledger of agents whose tasks run.
+/// A ledger with agents and running tasks.
 fn populated(flags: &ListingsFlags) -> Result<State, Failure> {
     let mut state = State::new(Bugs::NONE);
     let offers = &mut state.offers;
@@ -132,7 +133,7 @@ fn populated(flags: &ListingsFlags) -> Result<State, Failure> {
     Ok(state)
 }
 
-/// Agents that have nothing to do.
+/// Adds idle agents.
 ///
 /// # Errors
 /// The ledger refuses one.
@@ -171,7 +172,7 @@ pub(super) fn fill(
     Ok(())
 }
 
-/// Tasks of one agent, which run.
+/// Launches running tasks on one agent.
 fn launch(
     offers: &mut Offers,
     (agent, epoch): (AgentId, Epoch),
@@ -224,7 +225,7 @@ fn launch(
     start(offers, (agent, epoch), &launched, framework)
 }
 
-/// The tasks run, and their framework has heard of it.
+/// Marks the tasks as running, and acknowledges their updates.
 fn start(
     offers: &mut Offers,
     (agent, epoch): (AgentId, Epoch),

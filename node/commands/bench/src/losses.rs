@@ -1,4 +1,4 @@
-//! Agents that are away for a moment, and machines that are lost: what becomes of the instances there.
+//! Measures what happens to instances when agents disconnect briefly, and when machines are lost.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -20,9 +20,9 @@ use crate::processes::on_machine;
 
 /// The service that is watched.
 const SERVICE: &str = "/v2/apps/bench/watched";
-/// How often it is looked at.
+/// How often it is polled.
 const LOOK: Duration = Duration::from_millis(20);
-/// How long an agent that is back is watched for instances that are replaced all the same.
+/// How long a reconnected agent is watched for instances that are replaced anyway.
 const AFTER: Duration = Duration::from_secs(3);
 /// How long a round may take.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &LossesFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -115,14 +115,15 @@ async fn measure(flags: &LossesFlags, cluster: &Cluster) -> Result<Found, Failur
     Ok(found)
 }
 
-/// One that ended meanwhile needs no signal.
+/// Kills processes. Any that has already exited is ignored.
 fn kill(processes: impl IntoIterator<Item = i32>) {
     for pid in processes.into_iter().filter_map(Pid::from_raw) {
         let _gone = kill_process(pid, Signal::KILL);
     }
 }
 
-/// Waits until so many instances run, and no others are there; says which. Those on `lost` do not count.
+/// Waits until exactly the wanted number of instances exist and run, and returns them. Those on
+/// `lost` do not count.
 async fn until_whole(
     client: &Client,
     count: usize,
@@ -140,7 +141,7 @@ async fn until_whole(
     .await
 }
 
-/// Waits until exactly so many agents have a session.
+/// Waits until exactly `count` agents have a session.
 async fn until_connected(client: &Client, count: usize) -> Result<(), Failure> {
     until("an agent did not connect or disconnect", || {
         let document = client.get("/shoal/v1/agents").ok()?;

@@ -1,4 +1,5 @@
-//! What agents and tasks take of a master's memory: its ledger and its allocator, without connections.
+//! Measures a master's memory per agent and per task, in its ledger and its allocator. Connections
+//! are not included.
 
 use shoal_api::Prng;
 use shoal_host::failure::Failure;
@@ -23,7 +24,7 @@ pub(super) fn run(flags: &MemoryFlags) -> Result<Measured, Failure> {
     let idle = own_memory()?;
     fill(&mut offers, &agents, flags.tasks)?;
     let busy = own_memory()?;
-    // All of it has to be there until the last look.
+    // Both must stay allocated until the last sample.
     drop((allocator, offers));
     let each =
         |less: u64, more: u64, count: u32| more.saturating_sub(less) as f64 / f64::from(count);

@@ -1,4 +1,4 @@
-//! Commits beside clients that poll `/state`: what listings cost whoever schedules.
+//! Measures how clients that poll `/state` affect the commit rate.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -16,13 +16,13 @@ use crate::flags::PollingFlags;
 use crate::guest::{self, Guest, failed};
 use crate::ledger::{Counted, Player, measure};
 
-/// Accepts that are sent at once while the tasks come into being.
+/// The number of accepts in flight while the tasks are created.
 const AT_ONCE: usize = 1024;
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &PollingFlags) -> Result<Measured, Failure> {
     let measure = async |cluster: &Cluster| measure_both(flags, cluster).await;
     let plan = Plan::masters(flags.masters);
@@ -59,14 +59,14 @@ pub(super) async fn run(flags: &PollingFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// Commits alone and beside clients, and what the clients saw.
+/// The commits without and with clients, and the clients' latencies.
 struct Both {
     alone: Counted,
     beside: Counted,
     looks: Vec<Look>,
 }
 
-/// One answer: milliseconds until its first byte and until its last.
+/// One response: the milliseconds until its first byte and until its last.
 #[derive(Clone, Copy, Debug)]
 struct Look {
     first: f64,
@@ -105,7 +105,7 @@ async fn measure_both(flags: &PollingFlags, cluster: &Cluster) -> Result<Both, F
     })
 }
 
-/// Launches so many tasks; none of them ever begins.
+/// Launches this number of tasks. None of them ever starts.
 async fn fill(player: &mut Player, connection: &mut Connection, tasks: u32) -> Result<(), Failure> {
     let mut left = tasks as usize;
     while left > 0 {
@@ -135,7 +135,7 @@ async fn fill(player: &mut Player, connection: &mut Connection, tasks: u32) -> R
     Ok(())
 }
 
-/// Asks again and again.
+/// Polls without a pause until the deadline.
 async fn poll(master: HostPort, until: Instant) -> Result<Vec<Look>, Failure> {
     let mut looks = Vec::new();
     while looks.is_empty() || Instant::now() < until {

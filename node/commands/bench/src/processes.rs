@@ -1,4 +1,4 @@
-//! What a process and its keeper use, as the kernel counts it.
+//! Reads the resource usage of a process and its keeper from the kernel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,18 +9,19 @@ use shoal_host::failure::Failure;
 
 use crate::guest::failed;
 
-/// Of one process, or of several together.
+/// The usage of one process, or the sum of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Usage {
-    /// Its share of memory, in bytes: its own, and its part of what it shares.
+    /// The proportional set size in bytes: private memory plus a share of the shared memory.
     pub pss: u64,
-    /// Its memory with all that it shares, in bytes: what it is on a machine of its own at most.
+    /// The resident set size in bytes. It is the upper bound for the process on a machine of its
+    /// own.
     pub rss: u64,
-    /// Time on a core, in seconds.
+    /// CPU time, in seconds.
     pub cpu: f64,
-    /// Bytes that went to disk on its account.
+    /// Bytes written to disk.
     pub written: u64,
-    /// Its threads.
+    /// The number of threads.
     pub threads: u64,
 }
 
@@ -37,7 +38,7 @@ impl Usage {
 /// The highest RSS that a process has had, in bytes.
 ///
 /// # Errors
-/// It is gone.
+/// The process has exited.
 pub fn peak(pid: i32) -> Result<u64, Failure> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).map_err(failed)?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -47,10 +48,10 @@ pub fn peak(pid: i32) -> Result<u64, Failure> {
         .ok_or_else(|| failed("the process has no VmHWM"))
 }
 
-/// A process together with all that descends from it.
+/// The usage of a process and all its descendants.
 ///
 /// # Errors
-/// It is gone.
+/// The process has exited.
 pub fn family(pid: i32) -> Result<Usage, Failure> {
     let parents = parents();
     let mut sum = of(pid).map_err(failed)?;
@@ -60,15 +61,15 @@ pub fn family(pid: i32) -> Result<Usage, Failure> {
             at = parent;
         }
         if at == pid && *child != pid {
-            // One that ended meanwhile uses nothing.
+            // A process that has exited meanwhile uses nothing.
             sum.add(of(*child).unwrap_or_default());
         }
     }
     Ok(sum)
 }
 
-/// All that runs on the machine of a node, by the node's folder: what was started with a path in there or works there, and
-/// what descends from that.
+/// The processes on a node's simulated machine: those with the node's directory in their arguments
+/// or as their working directory, and their descendants.
 pub fn on_machine(folder: &Path) -> BTreeSet<i32> {
     let parents = parents();
     let is_there = |pid: &i32| {
@@ -83,7 +84,7 @@ pub fn on_machine(folder: &Path) -> BTreeSet<i32> {
     };
     let mut found: BTreeSet<i32> = parents.keys().copied().filter(is_there).collect();
     loop {
-        // Tasks may see other folders than this process.
+        // Tasks may have a different view of the file system than this process.
         let below = parents.iter().filter(|(_, parent)| found.contains(*parent));
         let below: Vec<i32> = below.map(|(pid, _)| *pid).collect();
         let before = found.len();
@@ -94,27 +95,28 @@ pub fn on_machine(folder: &Path) -> BTreeSet<i32> {
     }
 }
 
-/// The memory that is this process' own, in bytes.
+/// The private memory of this process, in bytes.
 ///
 /// # Errors
-/// The kernel does not tell.
+/// The kernel does not report it.
 pub fn own_memory() -> Result<u64, Failure> {
     memory("self")
 }
 
-/// The memory that is a process' own, by its number, in bytes.
+/// The private memory of the process with this pid, in bytes.
 ///
 /// # Errors
-/// It is gone, or the kernel does not tell.
+/// The process has exited, or the kernel does not report it.
 pub fn memory(process: &str) -> Result<u64, Failure> {
     let memory = fs::read_to_string(format!("/proc/{process}/smaps_rollup")).map_err(failed)?;
     Ok(field(&memory, "Anonymous:") * 1024)
 }
 
-/// An agent's process together with its keeper, and without their tasks. The keeper is its child until it starts again.
+/// The usage of an agent and its keeper, without their tasks. The keeper is the agent's child until
+/// the agent restarts.
 ///
 /// # Errors
-/// It is gone, or has no keeper.
+/// The agent has exited, or has no keeper.
 pub fn with_keeper(pid: i32) -> Result<(Usage, i32), Failure> {
     let parents = parents();
     let mut children = parents.iter().filter(|(_, parent)| **parent == pid);
@@ -128,17 +130,17 @@ pub fn with_keeper(pid: i32) -> Result<(Usage, i32), Failure> {
     Ok((sum, *keeper))
 }
 
-/// The processes whose parent is this one, each with when it was started.
+/// The children of a process, each with its start time.
 pub fn children(pid: i32) -> BTreeSet<(i32, u64)> {
     let all = parents().into_iter().filter(|(_, parent)| *parent == pid);
     let all = all.filter_map(|(child, _)| Some((child, stat(child).ok()?.started)));
     all.collect()
 }
 
-/// For how long a process has been there.
+/// The time since a process started.
 ///
 /// # Errors
-/// It is gone, or the kernel does not tell.
+/// The process has exited, or the kernel does not report it.
 pub fn age(pid: i32) -> Result<Duration, Failure> {
     let uptime = fs::read_to_string("/proc/uptime").map_err(failed)?;
     let uptime = uptime.split_whitespace().next();

@@ -1,4 +1,5 @@
-//! All instances of a service are replaced, a few at a time, while leaders die: how many served at the worst moment.
+//! Measures the minimum number of available instances during a rolling restart with leader
+//! failures.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,18 +20,18 @@ use crate::guest::failed;
 
 /// The service.
 const SERVICE: &str = "/v2/apps/bench/many";
-/// How often it is looked how far the restart is.
+/// How often the progress of the restart is polled.
 const LOOK: Duration = Duration::from_millis(10);
 /// How long each part may take.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// What says how many serve.
+/// The events from which the available instances are counted.
 const EVENTS: &str =
     "/shoal/v1/events?from=oldest&follow=false&type=instance,task_kill_ordered,deployment";
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The benchmark cannot be set up, or one of its steps fails.
 pub(super) async fn run(flags: &RestartsFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -88,7 +89,7 @@ async fn measure(flags: &RestartsFlags, cluster: &Cluster) -> Result<Found, Fail
     }
     until_done(&client, &made).await?;
     let took = begun.elapsed().as_secs_f64();
-    // Whoever was started again does not know all that happened.
+    // A restarted master does not have all events.
     let witness = alive
         .first()
         .ok_or_else(|| failed("every master was killed, so none has all events; lower --kills"))?;
@@ -97,14 +98,14 @@ async fn measure(flags: &RestartsFlags, cluster: &Cluster) -> Result<Found, Fail
     Ok(Found { least, took })
 }
 
-/// How far a deployment is.
+/// The progress of a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Going,
     Done,
 }
 
-/// Waits until so many instances are new, or all is done.
+/// Waits until `count` instances are new, or the deployment is complete.
 async fn until_new(client: &Client, made: &Value, count: u32) -> Result<Way, Failure> {
     let path = path_of(made)?;
     let end = Instant::now() + PATIENCE;
@@ -138,7 +139,8 @@ fn path_of(made: &Value) -> Result<String, Failure> {
     Ok(format!("/shoal/v1/deployments/{id}"))
 }
 
-/// How many instances served at the worst moment of a deployment, by all that the ledger tells of it.
+/// The minimum number of available instances during a deployment, computed from the ledger's
+/// events.
 fn least(client: &Client, made: &Value, instances: usize) -> Result<usize, Failure> {
     let mut events = client.follow(EVENTS, None)?;
     let mut count = Count::default();
@@ -162,11 +164,11 @@ fn least(client: &Client, made: &Value, instances: usize) -> Result<usize, Failu
     ))
 }
 
-/// Who serves, as events tell it one after the other.
+/// Tracks the available instances through a sequence of events.
 #[derive(Debug, Default)]
 struct Count {
     serving: BTreeSet<InstanceId>,
-    /// The entry whose events are being taken: what it does happens at once.
+    /// The entry whose events are being processed. All its events take effect together.
     entry: Option<u64>,
     /// Whether the deployment has begun.
     counts: bool,
@@ -236,7 +238,7 @@ mod tests {
         take(1, running(1));
         take(2, running(2));
         take(3, began);
-        // One entry ends both and starts another one.
+        // One entry stops both instances and starts another.
         take(4, ends(1));
         assert_eq!(take(4, ends(2)), (0, Some(2)));
         take(4, running(3));

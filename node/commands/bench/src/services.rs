@@ -1,4 +1,5 @@
-//! Services: from PUT to TASK_RUNNING, many instances at once, and how long the ledger looks at all that it keeps.
+//! Measures services: the time from PUT to TASK_RUNNING, scaling to many instances, and reconciling
+//! all services in the ledger.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -23,15 +24,15 @@ use crate::figure::{Figure, median, part};
 use crate::flags::ServicesFlags;
 use crate::guest::failed;
 
-/// Services that are started before any counts.
+/// The number of warm-up services.
 const WARM_UP: u32 = 3;
-/// Of each service in the ledger that is looked at.
+/// The instances of each service in the reconciled ledger.
 const INSTANCES: u32 = 10;
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &ServicesFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -69,7 +70,7 @@ fn app(instances: u32) -> Value {
     json!({ "cmd": "exec sleep 1000", "instances": instances, "cpus": 0.01, "mem": 1 })
 }
 
-/// How long each start took, and to scale one service.
+/// The time of each start, and the time to scale one service.
 fn measure(flags: &ServicesFlags, cluster: &Cluster) -> Result<(Vec<f64>, f64), Failure> {
     let first = cluster.nodes().first().expect("a cluster has a node");
     let client = Client::new(&first.http.to_string())?;
@@ -115,7 +116,7 @@ fn measure(flags: &ServicesFlags, cluster: &Cluster) -> Result<(Vec<f64>, f64), 
     Ok((times, milliseconds(scaled)))
 }
 
-/// How long it takes to look at every service once, and at one.
+/// The time to reconcile all services once, and to reconcile one.
 fn reconcile(count: u32) -> Result<(f64, f64), Failure> {
     let mut services = Services::default();
     let mut now = Moment::new(

@@ -1,5 +1,5 @@
-//! The leader's death among many agents over real sockets: until the next task has a place, and until all
-//! agents have a session again.
+//! Kills the leader of many agents on real sockets, and measures the time until the next task is
+//! placed and until all agents have reconnected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +22,7 @@ use crate::ledger::Player;
 
 /// How soon an agent that found no master dials the next. Source: what agents do after the first round.
 const AGAIN: Duration = Duration::from_millis(100);
-/// How often it is looked whether all are there.
+/// How often the number of sessions is polled.
 const LOOK: Duration = Duration::from_millis(5);
 /// How long a round may take.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -35,7 +35,7 @@ type Seats = Arc<Vec<AtomicUsize>>;
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &SessionsFlags) -> Result<Measured, Failure> {
     let measure = async |cluster: &Cluster| measure(flags, cluster).await;
     let times = Plan::masters(3).run(&flags.cluster, measure).await?;
@@ -107,7 +107,7 @@ async fn round(
     let struck = Instant::now();
     kill_process(pid, Signal::KILL).map_err(failed)?;
     let back = async {
-        // Those who sat at the dead master have to notice first.
+        // The agents of the dead master must first detect its failure.
         while seats[of_dead].load(Ordering::Relaxed) > 0 {
             tokio::time::sleep(LOOK).await;
         }
@@ -139,7 +139,7 @@ async fn round(
     Ok((milliseconds(placed?), milliseconds(back)))
 }
 
-/// Plays agents that dial another master when theirs dies.
+/// Simulates agents that dial another master when theirs dies.
 async fn play(
     count: u32,
     masters: &Arc<[HostPort]>,
@@ -164,7 +164,7 @@ async fn play(
     Ok(agents)
 }
 
-/// Has a session with one master after the other, for as long as this process lives.
+/// Keeps a session with one master after another, until this process exits.
 async fn live(
     mut agent: Played,
     first: usize,
@@ -181,7 +181,7 @@ async fn live(
         };
         seats[at].fetch_add(1, Ordering::Relaxed);
         if let Some(tell) = tell.take() {
-            // Who asked may have given up.
+            // The receiver may have been dropped.
             let _gone = tell.send(id).await;
         }
         let _ended = guest::answer_pings(connection).await;

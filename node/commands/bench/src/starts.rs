@@ -1,5 +1,5 @@
-//! Isolated starts: what it takes an agent to run a program in the files of an image, with namespaces and control groups of
-//! its own and a filter for its system calls; and what runc and Docker take for the same files.
+//! Measures how long an agent takes to start a program from an image, with its own namespaces,
+//! cgroups and seccomp filter. runc and Docker run the same files for comparison.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -24,9 +24,9 @@ use crate::flags::StartsFlags;
 use crate::guest::failed;
 use crate::limits::TASK_PIDS;
 
-/// What is run.
+/// The program to run.
 const PROGRAM: &str = "/bin/true";
-/// By what its task is held.
+/// The isolators of its task.
 const HELD: [Isolator; 8] = [
     Isolator::Cpu,
     Isolator::Memory,
@@ -37,13 +37,13 @@ const HELD: [Isolator; 8] = [
     Isolator::Seccomp,
     Isolator::Images,
 ];
-/// System calls that runc has the kernel refuse, so that it has a filter, too.
+/// The system calls that runc blocks, so that it also loads a seccomp filter.
 const REFUSED: [&str; 6] = ["bpf", "kexec_load", "mount", "ptrace", "setns", "unshare"];
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The benchmark cannot be set up, or one of its steps fails.
 pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     let folder = Folder::new()?;
     let files = Files::make(folder.path())?;
@@ -53,7 +53,7 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     };
     let isolation = Isolation::of(Some(&HELD)).map_err(failed)?;
     let mut home = Home::new(folder, isolation.with_images(Some(sources)))?;
-    // Before there is an agent, which waits for no master that is busy.
+    // Set these up before the agent starts, because it does not wait for a busy master.
     let mut peers = [runc(&files), docker(&files)];
     let mut life = home.live().await?;
     let (mut running, mut ended) = (Vec::new(), Vec::new());
@@ -95,7 +95,7 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
     Ok(Measured { figures, setup })
 }
 
-/// Runs the program as a task; how long it took until that was told to run, and to have ended.
+/// Runs the program as a task. Returns the times until it was reported as running and as finished.
 async fn start(life: &mut Life, number: u64, pause: Duration) -> Result<(f64, f64), Failure> {
     let image = Demand::Image(Image::named("bench:1"));
     tokio::time::sleep(pause).await;
@@ -124,14 +124,14 @@ async fn start(life: &mut Life, number: u64, pause: Duration) -> Result<(f64, f6
     Ok((running, ended))
 }
 
-/// Something else that starts containers.
+/// A container runtime for comparison.
 struct Peer {
     name: &'static str,
-    /// Its time beside the agent's until the end, and until the start.
+    /// The names of its figures, which compare it with the agent's time to finish and to start.
     figures: [&'static str; 2],
-    /// What runs the program once; it gets a name for the container.
+    /// Builds the command that runs the program once, given a container name.
     once: Box<dyn Fn(&str) -> Command>,
-    /// What is done once nothing more is run.
+    /// The cleanup command.
     last: Option<Command>,
     times: Vec<f64>,
     missing: Option<String>,
@@ -155,7 +155,7 @@ impl Peer {
 impl Drop for Peer {
     fn drop(&mut self) {
         if let Some(last) = &mut self.last {
-            // Without it an image of a few megabytes stays.
+            // If this fails, an image of a few megabytes stays behind.
             let _stays = finish(last);
         }
     }
@@ -192,7 +192,7 @@ fn runc(files: &Files) -> Peer {
     }
 }
 
-/// Writes what runc is to do: what it says itself, with the program, limits and a filter.
+/// Writes runc's configuration: its default spec, plus the program, limits and a seccomp filter.
 fn describe(bundle: &Path) -> Result<(), String> {
     finish(Command::new("runc").args(["spec", "--bundle"]).arg(bundle))?;
     let path = bundle.join("config.json");
@@ -235,13 +235,13 @@ fn docker(files: &Files) -> Peer {
     }
 }
 
-/// The program with its libraries, as each of them wants it.
+/// The program and its libraries, in the format of each runtime.
 struct Files {
-    /// A folder with an image as `docker save` writes it.
+    /// A directory with an image as `docker save` writes it.
     images: PathBuf,
     /// All files as an archive.
     layer: PathBuf,
-    /// The folder for runc.
+    /// The bundle directory for runc.
     bundle: PathBuf,
 }
 

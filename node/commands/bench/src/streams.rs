@@ -1,4 +1,4 @@
-//! One event on its way to many frameworks: an agent is gone, and each of them is told so.
+//! Measures the delivery of one event to many frameworks: the notification that an agent is gone.
 
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::guest::{self, Guest, failed};
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &StreamsFlags) -> Result<Measured, Failure> {
     let measure = async |cluster: &Cluster| measure(flags, cluster).await;
     let plan = Plan::masters(flags.masters);
@@ -37,7 +37,7 @@ pub(super) async fn run(flags: &StreamsFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// Milliseconds until the last framework knows, and until the command is committed.
+/// Milliseconds until the last framework is notified, and until the command is committed.
 async fn measure(flags: &StreamsFlags, cluster: &Cluster) -> Result<(Vec<f64>, Vec<f64>), Failure> {
     let leader = cluster.leader().await?;
     cluster.whole().await?;
@@ -73,7 +73,7 @@ async fn measure(flags: &StreamsFlags, cluster: &Cluster) -> Result<(Vec<f64>, V
     Ok((all, commits))
 }
 
-/// Waits until a framework is told that an agent is gone.
+/// Waits until a framework is notified that an agent is gone.
 async fn told(mut framework: Framework) -> Result<(Framework, Instant), Failure> {
     loop {
         let event = framework.next().await?;

@@ -1,4 +1,5 @@
-//! The leader dies at the second a job is due: how late the run begins, and whether it begins once.
+//! Kills the leader when a job is due, and measures the run's start delay and whether it starts
+//! exactly once.
 
 use std::time::Duration;
 
@@ -16,17 +17,18 @@ use crate::framework::connect;
 use crate::guest::failed;
 use crate::jobs::{due, send, until, until_seen};
 
-/// From the writing of a job until it is due, at least, in seconds.
+/// The minimum time in seconds from the creation of a job until it is due.
 const LEAD: f64 = 1.0;
-/// The leader dies that long before the due time at first, and as long after it in the last round, in seconds.
+/// The leader is killed this many seconds before the due time in the first round, and this many
+/// after it in the last.
 const AROUND: f64 = 0.05;
-/// How long it is waited in the end for runs that nobody should have begun.
+/// How long to wait for duplicate runs at the end.
 const AFTER: Duration = Duration::from_secs(3);
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &TakeoversFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -57,7 +59,7 @@ pub(super) async fn run(flags: &TakeoversFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// How late each run began, in milliseconds.
+/// The start delay of each run, in milliseconds.
 async fn measure(flags: &TakeoversFlags, cluster: &Cluster) -> Result<Vec<f64>, Failure> {
     let first = cluster.nodes().first().expect("a cluster has a node");
     let marks = cluster.folder().join("marks");
@@ -69,7 +71,7 @@ async fn measure(flags: &TakeoversFlags, cluster: &Cluster) -> Result<Vec<f64>, 
         let mut connection = connect(&first.http).await?;
         let job = due(round, at, &file);
         send(&mut connection, &first.http, Method::POST, "iso8601", &job).await?;
-        // One time may have had two runs, which is not to hide that another one had none.
+        // Count for each round, so that a duplicate run cannot hide a missed one.
         let before = until_seen(&marks, 0).await.len();
         let part = f64::from(round) / f64::from(flags.rounds.max(2) - 1);
         until(at + AROUND * (2.0 * part - 1.0)).await;

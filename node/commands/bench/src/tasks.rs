@@ -1,4 +1,4 @@
-//! Tasks that end at once, as many as one agent takes, beside what the kernel alone can spawn.
+//! Measures one agent's throughput of tasks that exit at once, compared with plain spawn and wait.
 
 use std::fs::File;
 use std::time::{Duration, Instant};
@@ -18,17 +18,17 @@ use crate::{Measured, floor, processes};
 
 /// Connections that carry acknowledgements.
 const CALLS: usize = 32;
-/// The agent's memory in MB, as it is told.
+/// The agent's configured memory in MB.
 const MEMORY: u32 = 65_536;
-/// Nodes rest if they use no tick of a processor for so long.
+/// Nodes count as idle if they use no CPU tick for this long.
 const REST: Duration = Duration::from_millis(200);
-/// How often that is waited for at most.
+/// The maximum number of such waits.
 const REST_LOOKS: u32 = 15;
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// What kept it from being made.
+/// The cluster does not start, or a step of the benchmark fails.
 pub(super) async fn run(flags: &TasksFlags) -> Result<Measured, Failure> {
     let plan = Plan {
         masters: flags.masters,
@@ -63,7 +63,7 @@ pub(super) async fn run(flags: &TasksFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// One run of all tasks; both rates are in a second.
+/// One run of all tasks. Both rates are per second.
 #[derive(Clone, Copy, Debug)]
 struct Turn {
     rate: f64,
@@ -77,8 +77,8 @@ impl Turn {
     }
 }
 
-/// The turns of a framework, and those of an array. A shared machine changes its speed within seconds, so each lies
-/// between two turns of the kernel alone.
+/// The turns of a framework, and those of an array. The speed of a shared machine changes within
+/// seconds, so each turn runs between two measurements of the bare rate.
 async fn rounds(flags: &TasksFlags, cluster: &Cluster) -> Result<(Vec<Turn>, Vec<Turn>), Failure> {
     let mut last = bare(flags, cluster).await?;
     let mut beside_bare = async |rate| {
@@ -94,7 +94,7 @@ async fn rounds(flags: &TasksFlags, cluster: &Cluster) -> Result<(Vec<Turn>, Vec
     Ok((offered, arrays))
 }
 
-/// Waits until the nodes have nothing more to do.
+/// Waits until the nodes are idle.
 async fn rest(cluster: &Cluster) -> Result<(), Failure> {
     let used = || {
         let nodes = cluster.nodes().iter();
@@ -111,7 +111,8 @@ async fn rest(cluster: &Cluster) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The bare rate. What tasks have left to do and to write would lower it, and so flatter them: that comes first.
+/// Measures the bare spawn rate. Pending work and writes of earlier tasks would lower it and
+/// inflate the ratio, so they finish first.
 async fn bare(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure> {
     rest(cluster).await?;
     let (folder, during) = (File::open(cluster.folder()).map_err(failed)?, flags.floor);
@@ -163,7 +164,7 @@ pub(super) fn array(
     Ok(f64::from(ended) / started.elapsed().as_secs_f64())
 }
 
-/// What is read of an event.
+/// The fields that are parsed from an event.
 #[derive(Deserialize)]
 struct Told<'a> {
     state: &'a str,
@@ -200,7 +201,7 @@ async fn by_offers(flags: &TasksFlags, cluster: &Cluster) -> Result<f64, Failure
         let left = flags.tasks - launched;
         let room = flags.at_once.saturating_sub(launched - ended).min(left);
         let count = room.min(fitting);
-        // Not one accept for each task that ends, but for an eighth of those that may run.
+        // Batch the accepts: wait until an eighth of the concurrent tasks can be launched.
         if count > 0 && (room == left || room >= flags.at_once / 8) {
             started.get_or_insert_with(Instant::now);
             let call = accept(&held, launched..launched + count);

@@ -1,4 +1,5 @@
-//! What the usage history costs an agent. It writes too seldom for a short measurement, so a whole day is replayed.
+//! Measures the cost of an agent's usage history. It writes too rarely for a short measurement, so
+//! a whole day is replayed.
 
 use std::collections::BTreeMap;
 use std::path::Path;

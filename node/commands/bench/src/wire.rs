@@ -1,5 +1,5 @@
-//! The hot calls and events in both encodings, by the very functions that a node calls: reading an
-//! ACCEPT, writing OFFERS and UPDATE.
+//! Measures the hot calls and events in both encodings, with the functions that a node uses:
+//! decoding ACCEPT, and encoding OFFERS and UPDATE.
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
@@ -29,17 +29,17 @@ use crate::flags::WireFlags;
 use crate::guest::failed;
 
 const STREAM: StreamId = StreamId(7);
-/// Of which framework the calls are.
+/// The framework id in the calls.
 pub(super) const FRAMEWORK: &str = "01234567-0000-0000-0000-000000000000-0000";
 /// The role in which offers are made.
 pub(super) const ROLE: &str = "role-0";
-/// Under which ids are assigned.
+/// The origin of the generated ids.
 pub(super) const ORIGIN: Origin = Origin(0x0123_4567 << 96);
 
 /// Runs the measurement.
 ///
 /// # Errors
-/// A call that is to be read makes no sense.
+/// A test call cannot be decoded.
 pub(super) fn run(flags: &WireFlags) -> Result<Measured, Failure> {
     let mut figures = Vec::new();
     let json = accept_text(
@@ -103,7 +103,7 @@ pub(super) fn run(flags: &WireFlags) -> Result<Measured, Failure> {
     })
 }
 
-/// One encoding, or JSON as a library without any knowledge of the messages does it.
+/// An encoding, or generic JSON without knowledge of the messages as the reference.
 #[derive(Clone, Copy)]
 enum Which {
     Json,
@@ -111,7 +111,7 @@ enum Which {
     Generic,
 }
 
-/// Microseconds for one, by turns.
+/// The microseconds per message in each round.
 #[derive(Default)]
 struct Turns {
     json: Vec<f64>,
@@ -119,7 +119,7 @@ struct Turns {
     generic: Vec<f64>,
 }
 
-/// Does each in turn, so that what else the machine does falls on all alike.
+/// Runs the variants in turn, so that other load on the machine affects them equally.
 fn turns(flags: &WireFlags, mut work: impl FnMut(Which)) -> Turns {
     let mut turns = Turns::default();
     for _ in 0..flags.rounds {
@@ -227,7 +227,7 @@ fn written(notice: &Notice, codec: Codec) -> Bytes {
     record.expect("offers and updates are told to every framework")
 }
 
-/// What the events tell besides.
+/// The additional data that events need.
 struct Around(Master);
 
 impl Around {
