@@ -1,5 +1,5 @@
-//! Faults that aim: leaders cut off from their peers, voters that die with their vote, agents that die
-//! as their tasks begin.
+//! Targeted faults: a leader is partitioned from its peers, a voter crashes right after it votes,
+//! and an agent crashes as its task starts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use shoal_quorum::Batch;
 use crate::faults::{Fault, Planned};
 use crate::network::{Host, Network, Out};
 
-/// What of it is going on.
+/// The state of the active targeted faults.
 #[derive(Debug)]
 pub struct Aimed {
-    /// Who was cut off, by the number of the fault.
+    /// The partitioned leaders, by fault number.
     deposed: BTreeMap<usize, Host>,
-    /// Ambushes that lie in wait.
+    /// The number of active ambushes on voters.
     ambushes: u32,
-    /// Those that wait for agents.
+    /// The number of active ambushes on agents.
     agents: u32,
-    /// What each host wrote last.
+    /// The term and the vote that each host wrote last.
     votes: BTreeMap<Host, (Term, Option<RaftId>)>,
     rng: Prng,
 }
 
 impl Aimed {
-    /// Nothing yet.
+    /// Creates the state without active faults.
     pub fn new(rng: Prng) -> Aimed {
         Aimed {
             deposed: BTreeMap::new(),
@@ -80,7 +80,8 @@ impl Aimed {
         }
     }
 
-    /// A host's write is durable; returns when the host dies of it, if it does.
+    /// Records that a host's write is durable. Returns the time of the resulting crash, if there is
+    /// one.
     pub fn written(&mut self, host: Host, batch: &Batch, now: Instant) -> Option<Instant> {
         let state = batch.hard_state?;
         let vote = (state.term, state.vote);
@@ -91,7 +92,8 @@ impl Aimed {
         Some(now + Duration::from_micros(self.rng.below(8_000)))
     }
 
-    /// An agent has something started; returns when it dies of it, if it does.
+    /// Records that an agent starts a process. Returns the time of the resulting crash, if there is
+    /// one.
     pub fn started(&mut self, now: Instant) -> Option<Instant> {
         if self.agents == 0 || !self.rng.chance(300) {
             return None;
@@ -99,7 +101,7 @@ impl Aimed {
         Some(now + Duration::from_micros(self.rng.below(2_000)))
     }
 
-    /// After which who died in an ambush is back.
+    /// Draws the downtime of a host that crashed in an ambush.
     pub fn back(&mut self, is_agent: bool) -> Duration {
         let most = match (is_agent, self.rng.chance(500)) {
             (false, _) | (true, true) => 100,

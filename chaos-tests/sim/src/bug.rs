@@ -1,7 +1,8 @@
-//! Injected bugs: defects that a simulator with teeth must find. Off unless a run asks for one.
+//! Injected bugs, which prove that the simulator detects defects. They are off unless a run
+//! requests one.
 //!
-//! What a machine does wrong by itself is a [`Defect`]; everything else is done to it at its edge, where
-//! its inputs and outputs pass.
+//! A bug inside a state machine is a [`Defect`]. All others are injected at its boundary, by
+//! changing its inputs and outputs.
 
 pub use shoal_api::Bug as Defect;
 use shoal_api::Bugs;
@@ -32,18 +33,19 @@ use crate::worlds::World;
 /// One deliberate defect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// Of a machine itself. The world of the replicas has no master around its quorum and does the
-    /// same with its own clients and its own ledger.
+    /// A defect inside a state machine. The world of replicas has no master around its quorum, so
+    /// it reproduces the defect in its own clients and ledger.
     Machine(Defect),
-    /// Masters' disks say "durable" before they are: votes, terms and entries can be lost.
+    /// Masters' disks report writes as durable too early, so votes, terms and entries can be lost.
     ForgetSync,
     /// The same, but only the last write or two can be lost.
     SyncLate,
-    /// A vote is not synced by itself: who restarts may have forgotten that it voted, and the term.
+    /// A vote is not synced on its own, so a restarted master may have forgotten its vote and its
+    /// term.
     VoteWithoutSync,
-    /// A restart takes the end of a whole log for torn, and cuts it.
+    /// A restart treats the end of an intact log as torn, and truncates it.
     CutTail,
-    /// Who lost its disk comes back as the voter that it was.
+    /// A master that lost its disk returns with its old voter id.
     WipedKeepsId,
     /// A leader answers reads from its own state, without asking the others.
     ReadLocally,
@@ -51,25 +53,25 @@ pub enum Bug {
     ReadAnywhere,
     /// A snapshot is marked with an index that its content has not reached.
     SnapshotIndexWrong,
-    /// A master's life has the number of the one before.
+    /// A restarted master keeps its previous generation.
     GenerationNotRaised,
-    /// Commands to agents say of which session they are, and not where in it.
+    /// The fences of commands to agents have the session, but not the ledger index.
     FencesLackIndex,
-    /// Frameworks are not told that an offer is taken back.
+    /// Frameworks are not notified of rescinded offers.
     RescindLost,
-    /// Masters are not told that a member has failed.
+    /// Masters are not notified of failed members.
     FailuresUnheard,
     /// The keeper's journal is lost when its agent restarts.
     KeeperForgets,
     /// The keeper does not stop a task whose lease has expired.
     KeeperIgnoresLeases,
-    /// Agents' disks say "durable" before they are: launches and updates can be lost.
+    /// Agents' disks report writes as durable too early, so launches and updates can be lost.
     ForgetCheckpoints,
-    /// Agents are told that an update is durable as soon as a master hears it.
+    /// A master confirms an update as durable as soon as it receives it.
     ConfirmUpdatesEarly,
     /// A master answers a new subscriber without a linearizable read.
     FeedSkipsRead,
-    /// A master takes the report that arrives last for the newest.
+    /// A master treats the report that arrives last as the newest.
     FeedNumbersByArrival,
     /// A publisher remembers no change.
     FeedForgetsHistory,
@@ -85,7 +87,7 @@ pub enum Bug {
     SubnetGivenTwice,
     /// The output of a run counts as empty if its agent does not answer.
     SilentAgentHasNoOutput,
-    /// The autoscaler takes the instances on a silent agent for idle.
+    /// The autoscaler treats the instances on a silent agent as idle.
     SilentAgentIsIdle,
     /// A notification that a channel rejects is recorded as delivered.
     FailedSendCountsAsDelivered,
@@ -129,14 +131,14 @@ pub enum Bug {
     ProbesUnanswered,
 }
 
-/// A bug in a world, and the promises that it breaks: it must be found as what it is.
+/// A bug in a world, and the invariants that must catch it.
 #[derive(Clone, Copy, Debug)]
 pub struct Injection {
-    /// Where it can show itself.
+    /// The world in which it can show up.
     pub world: World,
-    /// Which.
+    /// The injected bug.
     pub bug: Bug,
-    /// It is found by one of these.
+    /// One of these invariants must catch it.
     pub breaks: &'static [&'static str],
 }
 
@@ -157,7 +159,7 @@ const STARTED_TWICE: &[&str] = &[ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE];
 
 const CONSERVED: &[&str] = &[OFFERS_CONSERVE, NO_FAILED_ASSERTION];
 
-/// All of them.
+/// All injections.
 pub const INJECTIONS: &[Injection] = {
     use Bug::*;
     use Defect::*;
@@ -206,7 +208,7 @@ pub const INJECTIONS: &[Injection] = {
         injection(
             C,
             GenerationNotRaised,
-            // Whatever such a master says may be taken for something that was said before.
+            // Any message of such a master may be mistaken for an earlier one.
             &[ACKNOWLEDGED_IS_DURABLE, CONVERGENCE, LOSSES_ARE_NOTICED],
         ),
         injection(C, Machine(LeasesForever), &[LOSSES_ARE_NOTICED]),
@@ -433,7 +435,7 @@ pub const INJECTIONS: &[Injection] = {
 };
 
 impl Bug {
-    /// As it is spelled on a command line.
+    /// Its name on the command line.
     pub fn name(self) -> String {
         match self {
             Bug::Machine(defect) => format!("{defect:?}"),
@@ -447,7 +449,7 @@ impl Bug {
         bugs.into_iter().find(|bug| bug.name() == name)
     }
 
-    /// What a machine is handed of a run's bug.
+    /// The part of a run's bug that is passed to a state machine.
     pub fn machine(bug: Option<Bug>) -> Bugs {
         match bug {
             Some(Bug::Machine(defect)) => Bugs::of(defect),

@@ -1,43 +1,45 @@
-//! Disks: a write is durable once its completion was delivered, and a crash may lose it before.
+//! Simulated disks. A write is durable once its completion is delivered. Before that, a crash may
+//! lose it.
 //!
-//! What a crash leaves of writes is decided by the code that a node reads its disk with: the last writes
-//! are laid out as its bytes, these are damaged, and what it takes for whole is what a restart finds.
+//! The node's real recovery code decides which writes survive a crash. The last writes are
+//! serialized in the real format and damaged, and a restart finds whatever that code accepts as
+//! intact.
 
 use std::collections::VecDeque;
 
 use shoal_api::Prng;
 
-/// What a disk makes of its writes.
+/// The contents of a disk, which writes are applied to.
 pub trait Image {
-    /// One write: all of it or nothing.
+    /// One atomic write.
     type Write: Clone;
 
     /// Makes a write part of what a restart finds.
     fn apply(&mut self, write: Self::Write);
 }
 
-/// What becomes of a disk when its node dies, besides that writes under way may be lost.
+/// The damage to a disk when its node dies, in addition to the loss of writes in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// The power fails: of what was not synced each write is kept, lost or torn by itself.
+    /// A power failure: each unsynced write is independently kept, lost or torn.
     Torn,
-    /// Bytes rot, among those that were synced or those that were not.
+    /// Bit rot, in synced or unsynced bytes.
     Rot,
 }
 
-/// What is lost of a disk when its node dies.
+/// What a disk loses when its node dies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// Any number of the writes under way.
+    /// Any number of the writes in flight.
     UnderWay,
-    /// What damage makes of them, and everything if the node must not start from what is left.
+    /// Whatever the damage destroys. If the node must not start from the rest, everything is lost.
     Damage(Damage),
     /// Everything.
     All,
 }
 
 impl Loss {
-    /// This one, or less where no node may lose its disk for good at this moment.
+    /// This loss, or a smaller one if no node may permanently lose its disk at this moment.
     pub fn of_one_at_a_time(self, may: bool) -> Loss {
         match self {
             Loss::Damage(Damage::Rot) | Loss::All if !may => Loss::UnderWay,
@@ -46,7 +48,7 @@ impl Loss {
     }
 }
 
-/// What was durable is not there: a node that finds its disk so must not start.
+/// Durable data is missing, so the node must refuse to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused;
 
@@ -57,17 +59,17 @@ pub struct Written<W> {
     pub number: u64,
     /// The last write that was synced when this one was made.
     pub synced: u64,
-    /// What.
+    /// The written data.
     pub write: W,
 }
 
-/// Writes that can be laid out as a node's disk has them.
+/// Writes that can be serialized in a node's real disk format.
 pub trait Layout: Image {
-    /// Damages the bytes of the last synced writes and of those under way, and reads them: how many of
-    /// those under way are there, whole and in order.
+    /// Damages the bytes of the last synced writes and of those in flight, and reads them back.
+    /// Returns how many of those in flight survive, intact and in order.
     ///
     /// # Errors
-    /// [`Refused`] if a synced one is not.
+    /// [`Refused`] if a synced write does not survive.
     fn survivors(
         synced: &[Written<Self::Write>],
         under_way: &[Written<Self::Write>],
@@ -76,7 +78,7 @@ pub trait Layout: Image {
     ) -> Result<usize, Refused>;
 }
 
-/// Damages what lies on a disk: the synced bytes, then the pieces that were not synced.
+/// Damages a disk's contents: the synced bytes, followed by the unsynced pieces.
 pub fn ruin(synced: &[u8], pieces: &[Vec<u8>], damage: Damage, rng: &mut Prng) -> Vec<u8> {
     let mut bytes = synced.to_vec();
     match damage {
@@ -96,7 +98,7 @@ pub fn ruin(synced: &[u8], pieces: &[Vec<u8>], damage: Damage, rng: &mut Prng) -
             }
         }
         Damage::Rot => {
-            // The process died in the middle of a write, if one was under way.
+            // The process died in the middle of a write, if one was in flight.
             let whole = rng.below(pieces.len() as u64 + 1) as usize;
             bytes.extend(pieces[..whole].concat());
             if let Some(next) = pieces.get(whole) {
@@ -111,25 +113,25 @@ pub fn ruin(synced: &[u8], pieces: &[Vec<u8>], damage: Damage, rng: &mut Prng) -
     bytes
 }
 
-/// Synced writes that are remembered: enough for damage in the middle.
+/// The number of synced writes that are remembered. It is enough to place damage in the middle.
 const REMEMBERED: usize = 6;
 
-/// How honest a disk is about being done.
+/// Whether a disk reports durability truthfully.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Honesty {
-    /// What it says is durable is durable.
+    /// A write that it reports as durable is durable.
     #[default]
     Honest,
     /// An injected bug: a crash loses up to this many of the last writes that were reported as durable.
     Lies {
-        /// What it keeps in its cache; older writes have trickled out by themselves.
+        /// The number of writes in its cache. Older ones have been written back.
         unsynced: usize,
     },
 }
 
 /// The sync is forgotten.
 pub const FORGETS_SYNC: Honesty = Honesty::Lies { unsynced: 64 };
-/// The sync is done a little later than it is told.
+/// The sync happens slightly after it is reported.
 pub const SYNCS_LATE: Honesty = Honesty::Lies { unsynced: 2 };
 
 /// One disk.
@@ -150,7 +152,7 @@ pub struct Disk<I: Image> {
 }
 
 impl<I: Image> Disk<I> {
-    /// A disk with something on it.
+    /// A disk with initial contents.
     pub fn new(image: I, honesty: Honesty) -> Disk<I> {
         Disk {
             image,
@@ -163,12 +165,12 @@ impl<I: Image> Disk<I> {
         }
     }
 
-    /// What a restart would find at the least.
+    /// The minimum that a restart would find.
     pub fn image(&self) -> &I {
         &self.image
     }
 
-    /// The image, to be changed as by a tool while its node is down.
+    /// The image, for changes by an offline tool while its node is down.
     pub fn image_mut(&mut self) -> &mut I {
         &mut self.image
     }
@@ -189,7 +191,7 @@ impl<I: Image> Disk<I> {
         self.sequence
     }
 
-    /// All writes up to a number are synced; returns them in order.
+    /// Marks all writes up to a number as synced, and returns them in order.
     pub fn complete(&mut self, through: u64) -> Vec<I::Write> {
         let mut done = Vec::new();
         while let Some(front) = self.pending.front() {
@@ -218,7 +220,7 @@ impl<I: Image> Disk<I> {
         done
     }
 
-    /// The node dies: any number of the writes under way may have reached the disk, in order.
+    /// Crashes the node. Any prefix of the writes in flight may have reached the disk.
     pub fn crash(&mut self, rng: &mut Prng) {
         let kept = rng.below(self.pending.len() as u64 + 1) as usize;
         if self.unsynced.is_empty() {
@@ -227,21 +229,22 @@ impl<I: Image> Disk<I> {
         self.begin_again();
     }
 
-    /// Some of the writes under way have reached the disk.
+    /// Applies the first `count` writes in flight.
     fn keep(&mut self, count: usize) {
         for written in self.pending.drain(..count) {
             self.image.apply(written.write);
         }
     }
 
-    /// What was under way is over. What a restart finds it has read and cut: it is as if synced.
+    /// Clears the writes in flight. A restart reads and truncates what it finds, which then counts
+    /// as synced.
     fn begin_again(&mut self) {
         self.pending.clear();
         self.unsynced.clear();
         self.recent.clear();
     }
 
-    /// The node stops in good order: everything is written.
+    /// Completes all writes, as in a graceful shutdown.
     pub fn flush(&mut self) {
         for write in self.unsynced.drain(..) {
             self.image.apply(write);
@@ -251,7 +254,7 @@ impl<I: Image> Disk<I> {
 }
 
 impl<I: Layout> Disk<I> {
-    /// The node dies. A disk that lies has enough wrong with it, and is not damaged besides.
+    /// Crashes the node with this loss. A lying disk is already faulty, and gets no further damage.
     ///
     /// # Errors
     /// [`Refused`] if the node must not start from what is left.

@@ -1,7 +1,7 @@
 //! The plan of faults, drawn from the seed before the run: what fails, when, and for how long.
 //!
-//! Each seed draws which kinds of fault it has at all, so that some runs know one kind only and many
-//! of it. All faults end before the plan's end.
+//! Each seed also draws which kinds of fault occur, so some runs have many faults of a single kind.
+//! All faults end before the plan's end.
 
 use std::time::Duration;
 
@@ -15,89 +15,89 @@ use crate::network::{Death, Host, Network, Out, Side, Weather, between};
 pub enum Fault {
     /// A node dies and is started again.
     Crash {
-        /// Which.
+        /// The node's host.
         host: Host,
-        /// How.
+        /// Whether its process or its machine dies.
         death: Death,
         /// Whether its disk is lost with it.
         wipe: bool,
     },
-    /// A node does not run for a while and does not know it.
+    /// A node is suspended for a while, without noticing.
     Pause {
-        /// Which.
+        /// The node's host.
         host: Host,
     },
-    /// Two groups of hosts do not hear each other.
+    /// A partition between two groups of hosts.
     Split {
         /// One group.
         group: Vec<Host>,
-        /// The other; who is in neither hears both.
+        /// The other group. Hosts in neither group reach both.
         rest: Vec<Host>,
     },
-    /// One host is not heard by another.
+    /// A one-way partition between two hosts.
     Deaf {
-        /// Who is not heard.
+        /// The sender whose packets are dropped.
         from: Host,
-        /// By whom.
+        /// The receiver.
         to: Host,
     },
-    /// The network is bad.
+    /// The network is degraded.
     Storm {
-        /// How bad.
+        /// Its delays, losses and duplicates.
         weather: Weather,
     },
     /// A disk is slow.
     SlowDisk {
-        /// Whose.
+        /// The disk's host.
         host: Host,
         /// How many times slower.
         factor: u32,
     },
     /// All streams between two hosts break, and can be opened again at once.
     Reset {
-        /// One.
+        /// One host.
         a: Host,
-        /// The other.
+        /// The other host.
         b: Host,
     },
-    /// Whoever leads when it begins and the other masters do not hear each other; all else goes on.
+    /// Partitions the current leader from the other masters. All other links keep working.
     Depose,
-    /// Who writes down a vote may die right after, and is back at once.
+    /// A master may crash right after it persists a vote, and restarts at once.
     Ambush,
-    /// An agent that has something started may die right after, and is back sooner or later.
+    /// An agent may crash right after it starts a process, and restarts after a random delay.
     AmbushAgents,
-    /// An agent is told again what it was told long ago.
+    /// An old command is replayed to an agent.
     Echo {
-        /// Which.
+        /// The agent's host.
         host: Host,
     },
-    /// Somebody sets a node's calendar wrong, and right again.
+    /// A node's wall clock is set wrong, and later corrected.
     Clock {
-        /// Whose.
+        /// The node's host.
         host: Host,
-        /// By how many nanoseconds it is ahead then; behind, if they are less than none.
+        /// The clock's offset in nanoseconds. It is negative if the clock is behind.
         ahead: i64,
     },
-    /// Something is wrong with a node's disk.
+    /// A node's disk has a fault.
     Storage {
-        /// Whose.
+        /// The node's host.
         host: Host,
-        /// What.
+        /// The kind of fault.
         what: Storage,
     },
 }
 
-/// What can be wrong with a disk, besides being slow.
+/// The disk faults other than slowness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Storage {
-    /// The power fails while it writes: what was not synced is torn.
+    /// The power fails during a write, which tears the unsynced data.
     Torn,
-    /// Its node dies, and bytes of what it wrote last are others. Where they were synced, the node does
-    /// not start from them, and its operator moves them away.
+    /// The node dies, and bytes of its last writes are corrupted. If they were synced, the node
+    /// refuses to start, and its operator moves the data away.
     Rot,
-    /// It has no room for what is written while this lasts.
+    /// The disk is full for the duration of the fault.
     Full,
-    /// The next sync fails: its node must not go on, and what was not synced may be torn.
+    /// The next sync fails. The node must stop, and unsynced data may be torn.
     Broken,
 }
 
@@ -108,24 +108,24 @@ pub struct Planned {
     pub at: Instant,
     /// How long it lasts.
     pub lasts: Duration,
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
 }
 
-/// Which hosts what can happen to.
+/// The hosts that each kind of fault can affect.
 #[derive(Clone, Copy, Debug)]
 pub struct Targets {
-    /// All hosts that can be cut off.
+    /// The number of hosts that can be partitioned.
     pub hosts: usize,
-    /// Those that can die, the first of them.
+    /// How many of the first hosts can die.
     pub nodes: usize,
-    /// Those whose disk can be lost, the first of them.
+    /// How many of the first hosts can lose their disk.
     pub wipeable: usize,
 }
 
 impl Planned {
-    /// Does to network and hosts what the fault does when it begins or ends. What needs to know of
-    /// nodes is not done here: it is the world's.
+    /// Applies the beginning or the end of the fault to the network and the hosts. The world
+    /// handles the effects on nodes.
     pub fn strike<P: Clone>(
         &self,
         begins: bool,
@@ -196,7 +196,8 @@ pub fn draw(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant) -> V
         let fault = one(rng, kind, targets);
         let lasts = lasts(rng, &fault).min(end.since(at));
         plan.push(Planned { at, lasts, fault });
-        // Some come in bursts: the worst happens when one falls into the consequences of another.
+        // Some faults come in bursts, because the worst cases arise when one hits the recovery from
+        // another.
         at = at
             + if rng.chance(300) {
                 between(rng, Duration::ZERO, Duration::from_millis(1_500))
@@ -209,7 +210,7 @@ pub fn draw(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant) -> V
     plan
 }
 
-/// Adds bad disks, and commands that come again, to every third plan. The rest of a plan does not depend
+/// Adds disk faults and replayed commands to every third plan. The rest of a plan does not depend
 /// on it.
 fn spoil(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
     if rng.chance(667) {
@@ -232,7 +233,7 @@ fn spoil(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant, plan: &
         };
         let lasts = between(rng, Duration::from_millis(200), Duration::from_secs(9));
         let lasts = lasts.min(end.since(at));
-        // A node may well die while it has no room.
+        // A node may also die while its disk is full.
         if fault == of(Storage::Full) && rng.chance(700) {
             let fault = if rng.chance(400) {
                 of(Storage::Torn)
@@ -250,7 +251,8 @@ fn spoil(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant, plan: &
     }
 }
 
-/// Adds what aims at elections to every second plan. The rest of a plan does not depend on it.
+/// Adds faults that target elections to every second plan. The rest of a plan does not depend on
+/// it.
 fn aim(rng: &mut Prng, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
     if rng.chance(500) {
         return;
@@ -303,7 +305,7 @@ fn one(rng: &mut Prng, kind: usize, targets: Targets) -> Fault {
             host: node(rng, targets.nodes),
         },
         4 => {
-            // Half of the time those who use the cluster hear both sides.
+            // Half of the time, the clients reach both sides.
             let hosts = if rng.chance(500) {
                 targets.hosts
             } else {

@@ -1,4 +1,4 @@
-//! Where nodes live: up or down, paused or not, each with a clock of its own.
+//! The hosts of nodes: up or down, paused or not, each with its own clock.
 
 use std::time::Duration;
 
@@ -9,31 +9,31 @@ use crate::network::Host;
 /// One host.
 #[derive(Clone, Copy, Debug)]
 pub struct HostState {
-    /// Whether its node's process is there.
+    /// Whether its node's process is running.
     pub up: bool,
-    /// How often it was started; things addressed to an earlier life are void.
+    /// Its generation: the number of starts. Events for an earlier generation are ignored.
     pub life: u64,
-    /// Until when it does not run although it is up.
+    /// The end of its current pause.
     pub paused_until: Instant,
     /// How much slower its disk is than usual.
     pub disk_factor: u32,
-    /// Whether its disk has no room.
+    /// Whether its disk is full.
     pub disk_full: bool,
     /// Whether its disk's next sync fails.
     pub disk_broken: bool,
-    /// Nanoseconds by which its calendar was set ahead; that outlives its process.
+    /// The offset of its wall clock in nanoseconds. It outlives the process.
     pub ahead: i64,
     /// By how many thousandths its monotonic clock runs fast.
     pub drift: i64,
-    /// When the sync that began last ends.
+    /// When the latest sync ends.
     sync_end: Instant,
-    /// When the sync after it ends, once something waits for that.
+    /// When the following sync ends, if a write waits for it.
     next_end: Option<Instant>,
     clock: Duration,
     calendar: i64,
 }
 
-/// The calendar at the start of virtual time: some day in 2026.
+/// The wall-clock time at the start of virtual time: a day in 2026.
 const EPOCH: i64 = 1_780_000_000_000_000_000;
 
 /// All hosts.
@@ -41,12 +41,12 @@ const EPOCH: i64 = 1_780_000_000_000_000_000;
 pub struct Hosts {
     hosts: Vec<HostState>,
     rng: Prng,
-    /// Whether all calendars agree.
+    /// Whether all wall clocks agree.
     agree: bool,
 }
 
 impl Hosts {
-    /// So many hosts, all down.
+    /// Creates `count` hosts, all down.
     pub fn new(count: usize, rng: Prng) -> Hosts {
         let host = HostState {
             up: false,
@@ -69,7 +69,7 @@ impl Hosts {
         }
     }
 
-    /// Calendars agree with each other from here on, for whoever starts.
+    /// Gives all hosts that start from now on the same wall clock.
     pub fn let_calendars_agree(&mut self) {
         self.agree = true;
     }
@@ -79,17 +79,18 @@ impl Hosts {
         &self.hosts[host.0]
     }
 
-    /// One host, to be changed.
+    /// Mutable access to one host.
     pub fn get_mut(&mut self, host: Host) -> &mut HostState {
         &mut self.hosts[host.0]
     }
 
-    /// All of them.
+    /// All hosts.
     pub fn iter(&self) -> impl Iterator<Item = Host> + use<> {
         (0..self.hosts.len()).map(Host)
     }
 
-    /// A process begins: its clock starts anywhere, its calendar is a little off.
+    /// Starts a process. Its monotonic clock starts at a random value, and its wall clock is
+    /// slightly off.
     pub fn start(&mut self, host: Host) -> u64 {
         let clock = Duration::from_nanos(self.rng.below(3_600_000_000_000));
         let calendar = self.rng.below(200_000_000) as i64 - 100_000_000;
@@ -102,25 +103,25 @@ impl Hosts {
         state.life
     }
 
-    /// A process ends.
+    /// Stops a process.
     pub fn stop(&mut self, host: Host) {
         self.hosts[host.0].up = false;
     }
 
-    /// Whether that life of the host goes on.
+    /// Whether this generation of the host is still running.
     pub fn lives(&self, host: Host, life: u64) -> bool {
         let state = &self.hosts[host.0];
         state.up && state.life == life
     }
 
-    /// What the host's monotonic clock says.
+    /// The host's monotonic time.
     pub fn clock(&self, host: Host, now: Instant) -> Instant {
         let host = &self.hosts[host.0];
         let nanos = u128::from(now.as_nanos()) * (1_000 + host.drift) as u128 / 1_000;
         Instant::from_nanos(nanos as u64) + host.clock
     }
 
-    /// When the host's clock will say that.
+    /// The virtual time at which the host's monotonic clock reaches `at`.
     pub fn when(&self, host: Host, at: Instant) -> Instant {
         if at == Instant::NEVER {
             return at;
@@ -130,15 +131,15 @@ impl Hosts {
         Instant::from_nanos(nanos.div_ceil((1_000 + host.drift) as u128) as u64)
     }
 
-    /// What the host's calendar says.
+    /// The host's wall-clock time.
     pub fn calendar(&self, host: Host, now: Instant) -> Timestamp {
         let nanos = i64::try_from(now.as_nanos()).unwrap_or(i64::MAX / 2);
         let host = &self.hosts[host.0];
         Timestamp::from_nanos(EPOCH + nanos + host.calendar + host.ahead)
     }
 
-    /// When a write that begins at this moment will be synced: everything that arrives during one
-    /// sync is synced together by the next.
+    /// When a write that starts now will be synced. All writes that arrive during one sync are
+    /// synced together by the next.
     pub fn disk_done(&mut self, host: Host, now: Instant) -> Instant {
         let nanos = 150_000 + self.rng.below(1_500_000);
         let state = &mut self.hosts[host.0];
@@ -156,7 +157,7 @@ impl Hosts {
         *state.next_end.get_or_insert(state.sync_end + sync)
     }
 
-    /// Nothing is written there any more.
+    /// Marks the host's disk as idle.
     pub fn disk_idle(&mut self, host: Host) {
         self.hosts[host.0].sync_end = Instant::ZERO;
         self.hosts[host.0].next_end = None;

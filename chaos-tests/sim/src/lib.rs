@@ -1,15 +1,15 @@
-//! The simulator: the very machines of a cluster, stepped from one seeded queue of events, under a
-//! network, disks and processes that fail.
+//! The simulator. It steps the real state machines of a cluster from one seeded event queue, with a
+//! faulty network, disks and processes.
 //!
-//! What lives here is a world (time, [`network`], [`disk`], the processes that really run), those who
-//! use a cluster (frameworks), a plan of faults drawn from the seed, and the promises that must hold
-//! whatever happens ([`invariants`], one per file). One seed is one run; what it found is found again.
-//! What deliberately does not: any knowledge of how a machine keeps its promises, threads, sockets,
-//! files and clocks. Real processes are tested in `tests/real`.
+//! The crate has a world (time, [`network`], [`disk`] and simulated processes), clients
+//! (frameworks), a plan of faults drawn from the seed, and the [`invariants`] that must always
+//! hold, one per file. A seed determines a run, so every finding is reproducible. The simulator
+//! does not know how a state machine upholds the invariants, and uses no threads, sockets, files or
+//! clocks. Real processes are tested in `tests/real`.
 //!
-//! Two worlds share these parts: [`replicas`] is the quorum with a ledger of one trivial module,
-//! [`cluster`] is everything from the gossip to the tasks. The latter is run in two ways: with frameworks that use it, and
-//! with agents that reach no master for most of the time and have jobs to run by themselves.
+//! Two worlds share these parts. [`replicas`] is the quorum with a ledger of one trivial module,
+//! and [`cluster`] is everything from the gossip to the tasks. The latter runs either with
+//! frameworks, or with mostly disconnected agents that run local jobs.
 
 pub mod aimed;
 pub mod bug;

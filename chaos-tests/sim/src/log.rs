@@ -9,10 +9,10 @@ use crate::disk::{
     Damage, FORGETS_SYNC, Honesty, Image, Layout, Refused, SYNCS_LATE, Written, ruin,
 };
 
-/// Entries that a restart with an injected bug takes for torn.
+/// The number of entries that a restart with the injected bug treats as torn.
 const CUT: usize = 3;
 
-/// How honest a master's disk is.
+/// Whether a master's disk reports durability truthfully, given the injected bug.
 pub fn honesty(bug: Option<Bug>) -> Honesty {
     if bug == Some(Bug::ForgetSync) {
         FORGETS_SYNC
@@ -23,7 +23,7 @@ pub fn honesty(bug: Option<Bug>) -> Honesty {
     }
 }
 
-/// What a crash does to a master's disk besides.
+/// Applies the injected bug's additional damage to a master's disk after a crash.
 pub fn after_crash(bug: Option<Bug>, image: &mut LogImage) {
     if bug == Some(Bug::VoteWithoutSync) {
         image.forget_vote();
@@ -38,14 +38,14 @@ pub fn after_crash(bug: Option<Bug>, image: &mut LogImage) {
 pub enum LogWrite {
     /// Part of the log.
     Batch {
-        /// Of the machine.
+        /// The state machine's ticket for the write.
         ticket: Ticket,
-        /// What.
+        /// The written data.
         batch: Batch,
     },
     /// A snapshot in a file of its own.
     Save(Snapshot),
-    /// The beginning of the log goes.
+    /// Removes the beginning of the log.
     Compact(Index),
 }
 
@@ -58,7 +58,7 @@ pub struct LogImage {
 }
 
 impl LogImage {
-    /// A disk that holds what a founder or a restart begins with.
+    /// A disk with the initial contents of a bootstrap or a restart.
     pub fn of(recovered: Recovered) -> LogImage {
         LogImage {
             hard_state: recovered.hard_state,
@@ -76,7 +76,8 @@ impl LogImage {
         }
     }
 
-    /// An injected bug: term and vote are synced only with entries, as what follows from them.
+    /// An injected bug: the term and the vote are synced only with entries, and are derived from
+    /// them.
     pub fn forget_vote(&mut self) {
         let start = self.snapshot.as_ref().map(|snapshot| snapshot.term);
         let last = self.entries.last().map(|entry| entry.term).or(start);
@@ -84,7 +85,7 @@ impl LogImage {
         self.hard_state.term = last.unwrap_or(self.hard_state.term);
     }
 
-    /// An injected bug: the last entries are taken for torn.
+    /// An injected bug: the last entries are treated as torn.
     pub fn cut_tail(&mut self, entries: usize) {
         let keep = self.entries.len().saturating_sub(entries);
         self.entries.truncate(keep);
@@ -139,11 +140,11 @@ impl Image for LogImage {
     }
 }
 
-/// Batches before those that are laid out, as far as their sequences tell.
+/// The number of batches that the sequence numbers imply before the serialized ones.
 const BEFORE: u64 = 1_000;
 
 impl Layout for LogImage {
-    /// Snapshots have files of their own, which have their names only once they are synced.
+    /// Snapshots have their own files, which get their names only once they are synced.
     fn survivors(
         synced: &[Written<LogWrite>],
         under_way: &[Written<LogWrite>],

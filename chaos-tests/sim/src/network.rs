@@ -1,15 +1,15 @@
-//! The network: datagrams that may be lost, doubled and overtaken; streams that are ordered and
-//! reliable until they break; hosts that cannot hear each other, in one direction or in both.
+//! The simulated network. Datagrams can be lost, duplicated and reordered. Streams are ordered and
+//! reliable until they break. Hosts can be partitioned in one direction or in both.
 //!
-//! It decides when and whether something arrives. What arrives is the caller's: it puts [`Carried`]
-//! into its own queue and hands it back when its time has come.
+//! The network decides whether and when something arrives. The caller puts each [`Carried`] into
+//! its own queue, and hands it back when it is due.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use shoal_api::{Instant, Prng};
 
-/// One end of the network.
+/// A host on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Host(pub usize);
 
@@ -20,9 +20,9 @@ pub struct StreamNumber(pub u64);
 /// Which end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Side {
-    /// Who opened it.
+    /// The end that opened it.
     Dialler,
-    /// Who was dialled.
+    /// The end that accepted it.
     Listener,
 }
 
@@ -46,13 +46,13 @@ impl Side {
 /// How the network behaves at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weather {
-    /// The shortest way.
+    /// The minimum delay.
     pub delay_least: Duration,
-    /// The longest way.
+    /// The maximum delay.
     pub delay_most: Duration,
     /// Lost datagrams, per mille.
     pub loss: u16,
-    /// Doubled datagrams, per mille.
+    /// Duplicated datagrams, per mille.
     pub duplicates: u16,
 }
 
@@ -65,7 +65,7 @@ impl Weather {
         duplicates: 0,
     };
 
-    /// A bad one.
+    /// A degraded network.
     pub const FOUL: Weather = Weather {
         delay_least: Duration::from_micros(200),
         delay_most: Duration::from_millis(80),
@@ -74,7 +74,7 @@ impl Weather {
     };
 }
 
-/// Something on its way.
+/// A network event in flight.
 #[derive(Clone, Debug)]
 pub enum Carried<P> {
     /// A datagram arrives.
@@ -86,32 +86,32 @@ pub enum Carried<P> {
         /// Content.
         payload: P,
     },
-    /// The next of a stream's lane arrives; ask [`Network::arrive`].
+    /// The next message in one direction of a stream arrives. Call [`Network::arrive`].
     Stream {
-        /// Which stream.
+        /// The stream.
         stream: StreamNumber,
         /// The end where it arrives.
         side: Side,
         /// Content.
         payload: P,
     },
-    /// What a cut held back arrives; ask [`Network::flush`].
+    /// The messages that a partition delayed arrive. Call [`Network::flush`].
     Flush {
-        /// Which stream.
+        /// The stream.
         stream: StreamNumber,
         /// The end where it arrives.
         side: Side,
     },
-    /// One end learns that the stream is gone; ask [`Network::lose`].
+    /// One end learns that the stream has closed. Call [`Network::lose`].
     Lost {
-        /// Which stream.
+        /// The stream.
         stream: StreamNumber,
         /// The end that learns it.
         side: Side,
     },
-    /// A stream that a cut has silenced may be given up; ask [`Network::give_up`].
+    /// A partitioned stream may time out. Call [`Network::give_up`].
     GiveUp {
-        /// Which stream.
+        /// The stream.
         stream: StreamNumber,
         /// When the cut began.
         since: Instant,
@@ -121,9 +121,9 @@ pub enum Carried<P> {
 /// How a host goes down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Death {
-    /// The process: its machine resets its connections.
+    /// The process dies, and its machine resets its connections.
     Process,
-    /// The machine: nobody says anything.
+    /// The machine dies, and its peers are not notified.
     Machine,
 }
 
@@ -136,14 +136,14 @@ struct Lane<P> {
 #[derive(Debug)]
 struct Stream<P> {
     ends: [Host; 2],
-    /// Which ends still believe in it.
+    /// Which ends still consider it open.
     alive: [bool; 2],
-    /// By the end where things arrive.
+    /// The two directions, indexed by the receiving end.
     lanes: [Lane<P>; 2],
     silent_since: Option<Instant>,
 }
 
-/// What is to be put into the queue.
+/// The events that the caller must queue.
 pub type Out<P> = Vec<(Instant, Carried<P>)>;
 
 /// The network.
@@ -161,13 +161,13 @@ pub struct Network<P> {
     last_stream: u64,
 }
 
-/// How long a cut lasts, at least, before a stream over it is given up.
+/// The minimum duration of a partition before a stream across it times out.
 const PATIENCE_LEAST: Duration = Duration::from_secs(1);
-/// How long at most.
+/// The maximum duration.
 const PATIENCE_MOST: Duration = Duration::from_secs(12);
 
 impl<P: Clone> Network<P> {
-    /// A quiet network between so many hosts.
+    /// A healthy network between this number of hosts.
     pub fn new(hosts: usize, rng: Prng) -> Network<P> {
         Network {
             hosts,
@@ -179,12 +179,12 @@ impl<P: Clone> Network<P> {
         }
     }
 
-    /// Changes how datagrams fare, and how long everything takes.
+    /// Changes the loss, the duplication and the delays.
     pub fn set_weather(&mut self, weather: Weather) {
         self.weather = weather;
     }
 
-    /// How long the next thing takes.
+    /// Draws the delay of the next message.
     pub fn delay(&mut self) -> Duration {
         between(
             &mut self.rng,
@@ -197,7 +197,7 @@ impl<P: Clone> Network<P> {
         self.cuts[from.0 * self.hosts + to.0] > 0
     }
 
-    /// Whether both hear each other.
+    /// Whether two hosts reach each other in both directions.
     pub fn is_connected(&self, a: Host, b: Host) -> bool {
         !self.is_cut(a, b) && !self.is_cut(b, a)
     }
@@ -222,12 +222,12 @@ impl<P: Clone> Network<P> {
         out.push((at, Carried::Datagram { from, to, payload }));
     }
 
-    /// Whether a datagram that arrives may be heard: a cut also swallows what is under way.
+    /// Whether an arriving datagram is delivered. A partition also drops those in flight.
     pub fn hears(&self, from: Host, to: Host) -> bool {
         !self.is_cut(from, to)
     }
 
-    /// Opens a stream between two hosts that are up and hear each other.
+    /// Opens a stream between two hosts that are up and reach each other.
     pub fn open(&mut self, now: Instant, dialler: Host, listener: Host) -> StreamNumber {
         self.last_stream += 1;
         let lane = || Lane {
@@ -285,7 +285,7 @@ impl<P: Clone> Network<P> {
         ));
     }
 
-    /// What arrived, if it is heard; else it waits for the end of the cut.
+    /// Returns an arriving message. During a partition, it holds the message until that ends.
     pub fn arrive(&mut self, number: StreamNumber, side: Side, payload: P) -> Option<P> {
         let stream = self.streams.get(&number)?;
         let cut = self.is_cut(stream.ends[side.other().lane()], stream.ends[side.lane()]);
@@ -301,7 +301,7 @@ impl<P: Clone> Network<P> {
         Some(payload)
     }
 
-    /// Everything that a cut held back, if it has ended.
+    /// The messages that a partition delayed, if it has ended.
     pub fn flush(&mut self, number: StreamNumber, side: Side) -> Vec<P> {
         let Some(stream) = self.streams.get(&number) else {
             return Vec::new();
@@ -313,7 +313,7 @@ impl<P: Clone> Network<P> {
         stream.lanes[side.lane()].parked.drain(..).collect()
     }
 
-    /// One end learns that a stream is gone; false if it knew.
+    /// Notifies one end that a stream has closed. Returns false if it already knew.
     pub fn lose(&mut self, number: StreamNumber, side: Side) -> bool {
         let Some(stream) = self.streams.get_mut(&number) else {
             return false;
@@ -325,14 +325,14 @@ impl<P: Clone> Network<P> {
         !knew
     }
 
-    /// The hosts of a stream that some end believes in.
+    /// The host at one end of a stream that either end still considers open.
     pub fn end(&self, number: StreamNumber, side: Side) -> Option<Host> {
         self.streams
             .get(&number)
             .map(|stream| stream.ends[side.lane()])
     }
 
-    /// One end closes a stream: it is done at once; the other end learns after what was sent before.
+    /// Closes a stream at one end, at once. The other end learns of it after the earlier messages.
     pub fn close(&mut self, now: Instant, number: StreamNumber, side: Side, out: &mut Out<P>) {
         let delay = self.delay();
         let other = side.other();
@@ -352,7 +352,7 @@ impl<P: Clone> Network<P> {
         }
     }
 
-    /// Both ends of a stream are told that it broke.
+    /// Notifies both ends that a stream has broken.
     pub fn break_stream(&mut self, now: Instant, number: StreamNumber, out: &mut Out<P>) {
         for side in [Side::Dialler, Side::Listener] {
             let at = now + self.delay();
@@ -366,7 +366,7 @@ impl<P: Clone> Network<P> {
         }
     }
 
-    /// Two ends have not heard each other since a moment: they give up if that is still so.
+    /// Breaks a stream if its ends are still in the partition that began at `since`.
     pub fn give_up(
         &mut self,
         now: Instant,
@@ -383,7 +383,7 @@ impl<P: Clone> Network<P> {
         }
     }
 
-    /// A host dies. Its streams are gone for it; the others learn it sooner or later.
+    /// Takes a host down. Its streams close at once for it, and later for its peers.
     pub fn down(&mut self, now: Instant, host: Host, death: Death, out: &mut Out<P>) {
         for number in self.streams_of(host) {
             let stream = &self.streams[&number];
@@ -428,7 +428,7 @@ impl<P: Clone> Network<P> {
         }
     }
 
-    /// `to` does not hear `from` from here on. Cuts add up.
+    /// Drops all traffic from `from` to `to`. Overlapping cuts are counted.
     pub fn cut(&mut self, now: Instant, from: Host, to: Host, out: &mut Out<P>) {
         self.cuts[from.0 * self.hosts + to.0] += 1;
         let numbers: Vec<StreamNumber> = self.between_hosts(from, to);
@@ -480,7 +480,7 @@ impl<P: Clone> Network<P> {
     }
 }
 
-/// An even draw between two durations, both included.
+/// A uniformly random duration between two bounds, inclusive.
 pub fn between(rng: &mut Prng, least: Duration, most: Duration) -> Duration {
     let span = most.saturating_sub(least).as_nanos() as u64;
     least + Duration::from_nanos(rng.below(span + 1))

@@ -1,4 +1,4 @@
-//! The one queue of events: virtual time moves only by taking the earliest.
+//! The single event queue. Virtual time advances only when the earliest event is taken.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -31,9 +31,9 @@ impl<E> Ord for Slot<E> {
     }
 }
 
-/// Events by time; those of one time come out in the order in which they went in.
+/// Events ordered by time, and for equal times by insertion.
 ///
-/// It is unbounded: what fills it is bounded by the machines' own limits and by the run's length.
+/// It is unbounded: the state machines' own limits and the run's length bound its contents.
 ///
 /// # Invariants
 /// - time never goes back;
@@ -69,7 +69,7 @@ impl<E> Queue<E> {
         self.now
     }
 
-    /// Puts an event in; one in the past happens at once, after what is due already.
+    /// Queues an event. One in the past happens at once, after those that are already due.
     pub fn push(&mut self, at: Instant, event: E) {
         self.sequence += 1;
         self.heap.push(Slot {

@@ -8,14 +8,14 @@ use shoal_api::Instant;
 use crate::coverage::Coverage;
 use crate::trace::Trace;
 
-/// A promise that was broken.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// When, in virtual time.
+    /// The virtual time of the violation.
     pub at: Instant,
-    /// Which.
+    /// The invariant's name.
     pub invariant: &'static str,
-    /// How.
+    /// A description of the violation.
     pub detail: String,
 }
 
@@ -25,7 +25,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Does something that may panic, and says why if it did.
+/// Runs a function, and catches its panic.
 ///
 /// # Errors
 /// The panic's message.
@@ -42,14 +42,14 @@ pub fn unwound(deed: impl FnOnce()) -> Result<(), String> {
 pub struct Report {
     /// Its seed.
     pub seed: u64,
-    /// Everything that happened, in one number.
+    /// The hash of all its events.
     pub trace: Trace,
     /// How much virtual time passed.
     pub simulated: Duration,
-    /// What was done in it, by name, for people.
+    /// Named counts of what happened, for the output.
     pub counts: Vec<(&'static str, u64)>,
     /// The tables and commands that it reached.
     pub coverage: Coverage,
-    /// The first broken promise.
+    /// The first violation.
     pub violation: Option<Violation>,
 }

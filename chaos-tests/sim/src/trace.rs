@@ -1,4 +1,5 @@
-//! The fingerprint of a run: every event that happened, in order. Two runs of one seed have one.
+//! The fingerprint of a run: a hash of all its events, in order. Two runs of one seed have the same
+//! fingerprint.
 
 use std::fmt;
 
@@ -12,7 +13,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// One more event, told by a few numbers.
+    /// Adds an event, described by a few numbers.
     pub fn event(&mut self, numbers: &[u64]) {
         self.events += 1;
         for number in numbers {
@@ -20,12 +21,12 @@ impl Trace {
         }
     }
 
-    /// The content of the event told last.
+    /// Adds the payload of the last event.
     pub fn content(&mut self, bytes: &[u8]) {
         self.mix(xxh3_64(bytes));
     }
 
-    /// The events so far.
+    /// The number of events so far.
     pub fn events(&self) -> u64 {
         self.events
     }

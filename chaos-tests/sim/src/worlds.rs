@@ -8,7 +8,7 @@ use crate::lanes::Lanes;
 use crate::replicas::Replicas;
 use crate::report::Report;
 
-/// Which world.
+/// A simulated world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum World {
     /// The quorum with a ledger of one trivial module.
@@ -40,7 +40,7 @@ pub enum World {
 }
 
 impl World {
-    /// All of them.
+    /// All worlds.
     pub const ALL: [World; 13] = [
         World::Replicas,
         World::Lanes,
@@ -81,7 +81,7 @@ impl World {
         World::ALL.into_iter().find(|world| world.name() == name)
     }
 
-    /// One run: so long with faults, then calm.
+    /// Runs one seed: faults for the duration `faulty`, and then a period without them.
     pub fn run(self, seed: u64, faulty: Duration, bug: Option<Bug>) -> Report {
         match self {
             World::Lanes => Lanes::new(seed, bug).run(faulty),

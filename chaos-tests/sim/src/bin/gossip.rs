@@ -1,11 +1,16 @@
-//! `gossip`: the gossip's figures, simulated, beside what they should be.
+//! `gossip`: simulates the gossip, and compares its figures with their targets.
 //!
-//! `gossip [MEASURE…] [--members N] [--runs N]`: the measures of that name, or all that take minutes at
-//! most: `crash` (10 of them, or N), `false`, `join`, `event`, `idle`, `calm`, `cold`, `halves`, `one-way`.
-//! `large` is on demand: 5 000 members and 10 000, or as many as said, beside 1 000; what a member knows of
-//! another takes about 170 bytes of memory, 17 GB for 10 000 that know each other. From 500 members on they
-//! do from the start, but for `cold`, and how far it is goes to standard error. Exit code 0 if each figure is
-//! what it should be, 1 if one is not, 2 if the arguments are wrong.
+//! `gossip [MEASURE…] [--members N] [--runs N]` runs the named measurements. The default is all
+//! that take at most minutes: `crash` (10 runs, or N), `false`, `join`, `event`, `idle`, `calm`,
+//! `cold`, `halves` and `one-way`.
+//!
+//! `large` runs only on request. It compares 5,000 and 10,000 members, or N, with 1,000. Each
+//! member needs about 170 bytes for each other member, which is 17 GB for 10,000. From 500 members
+//! on, they know each other from the start (except in `cold`), and progress is printed to standard
+//! error.
+//!
+//! The exit code is 0 if every figure meets its target, 1 if one does not, and 2 for invalid
+//! arguments.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,7 +20,7 @@ use shoal_sim::gossip::measures::{self, Quiet};
 const USAGE: &str = "usage: gossip [crash|false|join|event|idle|calm|cold|halves|one-way|large]… \
      [--members N] [--runs N]";
 
-/// What prints itself, and remembers whether all was well.
+/// Prints the results, and tracks whether all met their targets.
 #[derive(Debug, Default)]
 struct Table {
     missed: bool,
@@ -169,7 +174,7 @@ fn large(wanted: Option<u32>, table: &mut Table) {
     }
 }
 
-/// The most that this program has held in memory so far.
+/// Prints the peak memory of this process.
 fn memory(table: &mut Table) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -185,7 +190,7 @@ fn memory(table: &mut Table) {
 }
 
 fn large_of(members: u32, small: &Quiet, table: &mut Table) {
-    // To make a world of that many takes as long as all that follows.
+    // Building a world of this size takes as long as all the measurements in it.
     let mut world = measures::settled(1, members, 0);
     for loss in [0, 50] {
         measures::lose(&mut world, loss);
@@ -202,7 +207,7 @@ fn large_of(members: u32, small: &Quiet, table: &mut Table) {
     }
 }
 
-/// What members cost beside those of a smaller world.
+/// Compares the cost per member with that in a smaller world.
 fn growth(quiet: &Quiet, small: &Quiet, table: &mut Table) {
     let bytes = quiet.bytes() / small.bytes();
     let what = format!("  bytes of {MEMBERS} members");

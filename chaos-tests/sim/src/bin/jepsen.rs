@@ -1,9 +1,11 @@
-//! `jepsen`: asks simulated clusters what Jepsen asked of Chronos.
+//! `jepsen`: runs Jepsen's Chronos test against simulated clusters.
 //!
-//! `jepsen --seeds N [--seed S] [--terms TERMS]`: N trials from seed S on (1 by default), on the terms of the original,
-//! on others by name, or on all of them. Each time of each job that was acknowledged must have had its run; on the
-//! stricter terms no run may be too many, and none a second late. Exit code 0 if that is so, 1 if not, 2 if the
-//! arguments are wrong. What is broken comes with the command that replays it.
+//! `jepsen --seeds N [--seed S] [--terms TERMS]` runs N trials from seed S (1 by default), with the
+//! original's parameters, a named set, or all sets. Every scheduled time of every acknowledged job
+//! must have a run. The stricter sets also forbid extra runs, and runs that are a second late.
+//!
+//! The exit code is 0 if that holds, 1 if not, and 2 for invalid arguments. Each violation is
+//! printed with the command that replays it.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -23,7 +25,7 @@ struct Arguments {
     verbose: bool,
 }
 
-/// What is asked for; nothing if that is help.
+/// Parses the arguments. Returns `None` for a help request.
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, String> {
     let mut arguments = Arguments {
         seeds: 1,
@@ -62,7 +64,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
     Ok(Some(arguments))
 }
 
-/// Tells of a trial; true if the promise was kept.
+/// Prints the result of a trial, and returns whether it passed.
 #[expect(clippy::print_stdout, reason = "the report is what the program is for")]
 fn say(terms: &Terms, trial: &Trial, verbose: bool) -> bool {
     let count = |of: fn(&shoal_sim::jepsen::Judgement) -> usize| {

@@ -1,20 +1,21 @@
-//! `sim`: runs seeds of the simulator and says what they found.
+//! `sim`: runs seeds of the simulator and reports the violations.
 //!
-//! `sim --seeds N [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: N runs of each world from
-//! seed S on (1 by default), each with M minutes of faults (5 by default), without or with an injected
-//! bug. Exit code 0 if every promise held, 1 if one was broken, 2 if the arguments are wrong. A broken
-//! promise comes with the command that replays it.
+//! `sim --seeds N [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: N runs of each world
+//! from seed S on (1 by default), each with M minutes of faults (5 by default), without or with an
+//! injected bug. Exit code 0 if every invariant held, 1 if one was violated, 2 if the arguments are
+//! invalid. Each violation is printed with the command that replays it.
 //!
-//! `sim --lane-agents N [--seed S]`: compares the batch times of a lane on N agents with those of an ideal central
-//! scheduler. Exit code 1 if the median misses its target.
+//! `sim --lane-agents N [--seed S]`: compares the batch times of a lane on N agents with those of
+//! an ideal central scheduler. Exit code 1 if the median misses its target.
 //!
-//! `sim --plants [--seeds N] [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: looks for every
-//! injected bug, or for one, in at most N seeds (400 by default) of M minutes (1 by default) each, and
-//! prints a table of what found it and after how many seeds and simulated minutes. Exit code 0 if each
-//! was found as what it is, 1 if one was not.
+//! `sim --plants [--seeds N] [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: searches for
+//! every injected bug, or for one, in at most N seeds (400 by default) of M minutes (1 by default)
+//! each. It prints which invariant caught each bug, and after how many seeds and simulated minutes.
+//! Exit code 0 if an expected invariant caught each one, 1 otherwise.
 //!
-//! `sim --uplinks SITES [--seed S] [--minutes M]`: observes that many idle sites behind slow uplinks for M minutes, and
-//! prints their traffic. Exit code 1 if the cluster is unstable or the traffic exceeds its budget.
+//! `sim --uplinks SITES [--seed S] [--minutes M]`: observes that many idle sites behind slow
+//! uplinks for M minutes, and prints their traffic. Exit code 1 if the cluster is unstable or the
+//! traffic exceeds its budget.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ const USAGE: &str = "usage: sim [--plants] [--seeds N] [--seed S] [--minutes M] 
      [--plant BUG]\n       sim --lane-agents N [--seed S]\n       \
      sim --uplinks SITES [--seed S] [--minutes M]";
 
-/// What is asked for; nothing if that is help.
+/// Parses the arguments. Returns `None` for a help request.
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, String> {
     let mut arguments = Arguments {
         seeds: None,
@@ -180,7 +181,7 @@ fn search(injection: &Injection, arguments: &Arguments) -> Search {
 
 #[expect(clippy::print_stdout, reason = "the report is what the program is for")]
 fn find_bugs(arguments: &Arguments) -> ExitCode {
-    // A bug may well be found by an assertion; the table says so, without a backtrace.
+    // An assertion may catch the bug. The table reports that, so no backtrace is needed.
     std::panic::set_hook(Box::new(|_| {}));
     let wanted = INJECTIONS.iter().filter(|injection| {
         arguments.worlds.contains(&injection.world)

@@ -1,4 +1,4 @@
-//! One agent: its machine, its disk, its keeper, its connections.
+//! One agent: its state machine, its disk, its keeper and its connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl Image for Records {
 }
 
 impl Layout for Records {
-    /// What is under way is one frame, or has not begun: the next is written once the last is synced.
+    /// At most one frame is in flight, because the next is written only after the last is synced.
     fn survivors(
         synced: &[Written<(Ticket, Record)>],
         under_way: &[Written<(Ticket, Record)>],
@@ -85,7 +85,7 @@ pub(super) struct AgentNode {
     pub(super) info: AgentInfo,
     pub(super) lends: Option<Share>,
     pub(super) machine: Option<Agent>,
-    /// When its machine was last started.
+    /// When its state machine was last started.
     pub(super) started: shoal_api::Instant,
     disk: Disk<Records>,
     /// The updates that are on the disk, as far as the agent knows.
@@ -95,7 +95,7 @@ pub(super) struct AgentNode {
     wake: Option<shoal_api::Instant>,
 }
 
-/// The update that a record is of.
+/// The id of the update in a record.
 fn update_in(record: &Record) -> Option<UpdateId> {
     match record {
         Record::Updated(update) => Some(update.id),
@@ -125,16 +125,16 @@ fn update_in(record: &Record) -> Option<UpdateId> {
     }
 }
 
-/// How long a message between an agent and its keeper takes; all the same, so that they keep order.
+/// The latency between an agent and its keeper. It is constant, so that messages stay in order.
 const PIPE: Duration = Duration::from_micros(300);
 
-/// How often an agent measures.
+/// How often an agent measures usage.
 const MEASURE: Duration = Duration::from_secs(5);
 
 impl AgentNode {
     pub(super) fn new(at: usize, bug: Option<Bug>) -> AgentNode {
         let node = NodeId(0x2000_0000 + at as u128);
-        // Who lends has little, so that it is wanted back.
+        // Oversubscribed agents are small, so that revocable resources get reclaimed.
         let cpus = if at % 2 == 1 { 1 } else { 2 + at % 3 };
         let text = format!("cpus:{cpus};mem:2048;disk:4096;ports:[31000-31009]");
         let honesty = if bug == Some(Bug::ForgetCheckpoints) {
@@ -155,7 +155,7 @@ impl AgentNode {
                 attributes: Vec::new(),
                 version: Arc::from("0.1.0"),
             },
-            // Every other one, each of them another part.
+            // Every second agent oversubscribes, each by a different share.
             lends: Share::new((at % 2 * (20 + 20 * at)) as u8),
             machine: None,
             started: shoal_api::Instant::ZERO,
@@ -167,7 +167,7 @@ impl AgentNode {
         }
     }
 
-    /// What it has.
+    /// Its total resources.
     pub(super) fn total(&self) -> &Resources {
         &self.info.resources
     }
@@ -224,7 +224,7 @@ impl Cluster {
         self.masters_seen(host);
     }
 
-    /// The agent is told what its tasks use, and will be again.
+    /// Reports the tasks' usage to the agent, and schedules the next report.
     pub(super) fn measure(&mut self, host: Host) {
         let now = self.queue.now();
         let life = self.hosts.get(host).life;
@@ -238,7 +238,8 @@ impl Cluster {
         self.power_off_if(host, Agent::is_ready_for_power_off);
     }
 
-    /// The process dies. Who finds its checkpoint damaged moves it away, and is a new agent.
+    /// Crashes the agent's process. An agent that then finds its checkpoint damaged moves it away,
+    /// and starts as a new agent.
     pub(super) fn crash_agent(&mut self, host: Host, death: Death, loss: Loss) {
         let at = self.hosts.calendar(host, self.queue.now());
         let boot = BootId(self.crash_rng.next_u128());
@@ -264,7 +265,7 @@ impl Cluster {
         }
     }
 
-    /// The masters that an agent knows of, its home first, as its gossip says.
+    /// Sends an agent the masters that its gossip knows, its home master first.
     pub(super) fn masters_seen(&mut self, host: Host) {
         let mut masters = self.masters_in_gossip(host);
         if masters.is_empty() {
@@ -366,8 +367,8 @@ impl Cluster {
         }
     }
 
-    /// What an agent reports must be on its disk. Of a task that it does not know it says that this will
-    /// not run, which is written nowhere and needs not be.
+    /// Checks that an update is on the agent's disk before it is reported. The exception is the
+    /// report that an unknown task will not run, which needs no record.
     fn check_written(&mut self, host: Host, message: &AgentMessage) {
         let updates: Vec<&StatusUpdate> = match message {
             AgentMessage::Update(_) | AgentMessage::Updates(_) => {
@@ -404,7 +405,7 @@ impl Cluster {
         }
     }
 
-    /// An injected bug: an update is confirmed as soon as a master hears it.
+    /// An injected bug: a master confirms an update as soon as it receives it.
     pub(super) fn confirm_early(&mut self, stream: StreamNumber, message: &AgentMessage) {
         for update in message.updates() {
             let durable = MasterMessage::UpdateDurable {
@@ -425,7 +426,7 @@ impl Cluster {
         let now = self.hosts.clock(host, self.queue.now());
         let calendar = self.hosts.calendar(host, self.queue.now());
         if let Some(machine) = &mut self.agent(host).machine {
-            // A node reads its clock whenever something happens.
+            // A node reads its wall clock on every event.
             machine.step(now, Input::Calendar(calendar));
             machine.step(now, input);
         }
@@ -517,7 +518,7 @@ impl Cluster {
             Output::Note { to, bytes } => {
                 self.step_gossip(host, shoal_membership::Input::Direct { to, bytes });
             }
-            // Nobody brings a program for executors: agents stand for those of pods.
+            // No executor programs are simulated. For pods, the agent acts as the executor.
             Output::Answer { .. }
             | Output::ToExecutor { .. }
             | Output::CloseStream { .. }
@@ -563,7 +564,7 @@ impl Cluster {
             let agent = self.agent(host);
             agent.obeyed = agent.obeyed.max(*fence);
             let (node, fence) = (agent.node, *fence);
-            // What it does by itself goes by the last command that it remembers.
+            // An agent's autonomous actions use the fence of the last command that it remembers.
             if agent.machine.as_ref().is_some_and(Agent::is_connected) {
                 self.watch.tell(now, &Fact::Obeyed { node, fence });
             }
@@ -580,7 +581,7 @@ impl Cluster {
         }
     }
 
-    /// The agent sees whether there is room.
+    /// Reports to the agent whether its disk has space.
     pub(super) fn agent_room(&mut self, host: Host) {
         let room = match self.hosts.get(host).disk_full {
             true => Room::Full,
@@ -589,7 +590,7 @@ impl Cluster {
         self.step_agent(host, Input::Room(room));
     }
 
-    /// There is room again: what waits is written.
+    /// The disk has space again, so the pending writes proceed.
     pub(super) fn agent_has_room(&mut self, host: Host) {
         let last = self.agent(host).disk.last();
         self.sync_soon(host, last);
@@ -604,7 +605,7 @@ impl Cluster {
             .push(self.queue.now() + PIPE, Event::Keeper { host, deed });
     }
 
-    /// The keeper does what it was asked to, whether the agent still lives or not.
+    /// The keeper executes a request, even if the agent has died since.
     pub(super) fn keeper_does(&mut self, host: Host, deed: Deed) {
         let now = self.queue.now();
         let at = self.hosts.calendar(host, now);

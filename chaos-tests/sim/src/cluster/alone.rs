@@ -1,8 +1,10 @@
-//! Agents that reach no master for most of the time, and the jobs that they run by themselves meanwhile.
+//! Agents that are disconnected from all masters most of the time, and the local jobs that they run
+//! meanwhile.
 //!
-//! Nobody touches two of these until all faults have ended, so that it is known what became due; a third one is written
-//! anew, turned off and on, and removed all the time. At last all jobs are off, so that agents have told all that there
-//! is to tell, and then gone. Beside them runs a service, whose instances the agents have to start again.
+//! Two of the jobs stay unchanged until all faults have ended, so their scheduled times are known.
+//! A third is constantly rewritten, disabled, enabled and removed. At the end all jobs are
+//! disabled, so that agents report all their runs, and then removed. A service also runs, whose
+//! instances the agents must restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,20 +30,22 @@ use crate::invariants::{Fact, Firing};
 use crate::network::{Death, Host, between};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// When the jobs are due first. All agents have them by then, and things begin to break.
+/// When the jobs are first due. All agents have them by then, and the faults begin.
 const FIRST: Duration = Duration::from_secs(15);
-/// How long the jobs go on once everybody hears everybody again.
+/// How long the jobs keep running after the network has healed.
 const GOES_ON: Duration = Duration::from_secs(20);
-/// In which a time must be taken, if its agent can. It may have to wait for a run and for another attempt of that.
+/// The deadline for an agent to claim a scheduled time, if it can. It may have to wait for a run
+/// and its retry.
 const TAKEN_WITHIN: Duration = Duration::from_secs(10);
-/// How long before a time nothing may have been wrong with an agent that was to begin it.
+/// How long before a scheduled time an agent must have been free of faults for the run to be
+/// required.
 const WELL_BEFORE: Duration = Duration::from_secs(3);
-/// How long after it: a run in its way ends within that, and it is known when.
+/// How long after that time. Any blocking run ends within this period, at a known time.
 const WELL_AFTER: Duration = Duration::from_secs(6);
-/// The job that is not left in peace.
+/// The job that is constantly changed.
 const RESTLESS: &str = "restless";
 
-/// What the operator wants of the jobs.
+/// The state of the jobs that the operator wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Busy,
@@ -49,23 +53,23 @@ enum Phase {
     Gone,
 }
 
-/// A job that nobody touches until all faults have ended.
+/// A job that stays unchanged until all faults have ended.
 #[derive(Debug)]
 struct Steady {
     name: JobName,
     period: Duration,
     spec: JobSpec,
-    /// Whatever its agents can begin they begin, unless a run of it goes on.
+    /// Whether its agents start every run that they can, unless another run of it is in progress.
     is_prompt: bool,
 }
 
-/// Who has such jobs.
+/// The workload of local jobs.
 #[derive(Debug)]
 pub(super) struct Alone {
     rng: Prng,
     steady: Vec<Steady>,
     phase: Phase,
-    /// Runs that began where no master could be reached.
+    /// The runs that started on an agent that could reach no master.
     pub(super) begun: u64,
 }
 
@@ -157,7 +161,7 @@ impl Alone {
         }
     }
 
-    /// The next thing to do, if there is one. `first` is when the steady jobs are due first.
+    /// The operator's next command, if any. `first` is when the steady jobs are first due.
     fn next(&mut self, jobs: &Jobs, first: Timestamp, wall: Timestamp) -> Option<JobsCommand> {
         match self.phase {
             Phase::Busy => {
@@ -182,7 +186,7 @@ impl Alone {
         }
     }
 
-    /// Something is done to the restless job, every few seconds.
+    /// Changes the restless job every few seconds.
     fn disturb(&mut self, jobs: &Jobs, wall: Timestamp) -> Option<JobsCommand> {
         let rng = &mut self.rng;
         if !rng.chance(300) {
@@ -208,7 +212,8 @@ impl Alone {
     }
 }
 
-/// Agents are cut off again and again, and more happens to them meanwhile. All masters may be down, too.
+/// Plans repeated partitions of agents, with further faults during each. All masters may be down
+/// too.
 fn plan(rng: &mut Prng, period: Duration, end: Instant) -> Vec<Planned> {
     let begin = Instant::ZERO + FIRST;
     let mut plan = Vec::new();
@@ -216,7 +221,7 @@ fn plan(rng: &mut Prng, period: Duration, end: Instant) -> Vec<Planned> {
         let mut at = begin + between(rng, Duration::ZERO, 8 * SECOND);
         while at < end {
             let lasts = between(rng, 8 * SECOND, 30 * SECOND).min(end.since(at));
-            // Half of the time the other agents hear it.
+            // Half of the time it can still reach the other agents.
             let others = if rng.chance(500) { MASTERS } else { NODES };
             let rest = (0..others).map(Host).filter(|other| *other != agent);
             let fault = Fault::Split {
@@ -245,7 +250,7 @@ fn plan(rng: &mut Prng, period: Duration, end: Instant) -> Vec<Planned> {
     plan
 }
 
-/// That moment, or just after the next time that is due: agents write down then that they begin.
+/// Either `at`, or just after the next scheduled time, when agents persist the start of a run.
 fn moment(rng: &mut Prng, at: Instant, period: Duration) -> Instant {
     if rng.chance(500) {
         return at;
@@ -265,7 +270,8 @@ fn crash(host: Host, death: Death) -> Fault {
     }
 }
 
-/// What happens to an agent, and for how long. None loses what was on its disk: that would be another agent.
+/// Draws a fault for an agent, and its duration. No fault loses the disk, because that would create
+/// a new agent.
 fn hardship(rng: &mut Prng, host: Host) -> (Fault, Duration) {
     let of = |what| Fault::Storage { host, what };
     let fault = match rng.below(8) {
@@ -286,7 +292,7 @@ fn hardship(rng: &mut Prng, host: Host) -> (Fault, Duration) {
 }
 
 impl Cluster {
-    /// A cluster whose agents have jobs to run by themselves, and a plan of faults for so long.
+    /// A cluster whose agents run local jobs, with faults for the duration `faulty`.
     pub fn alone(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
         let rng = Prng::new(seed).child("alone");
         let alone = Alone::new(rng.child("jobs"));
@@ -295,7 +301,7 @@ impl Cluster {
         Cluster::build(seed, plan, bug, (None, Some(alone), None))
     }
 
-    /// The faults; then the jobs go on for a while, are off, and are gone.
+    /// Runs the faults. Then the jobs run for a while, are disabled and are removed.
     pub(super) fn live_alone(&mut self, calm: Instant) {
         self.run_until(calm + GOES_ON);
         for phase in [Phase::Off, Phase::Gone] {
@@ -313,7 +319,7 @@ impl Cluster {
         self.settled_at = self.queue.now();
     }
 
-    /// The operator does the next thing to the jobs.
+    /// Performs the operator's next action on the jobs.
     pub(super) fn look_after_jobs(&mut self) {
         let now = self.queue.now();
         let first = self.hosts.calendar(DESK, Instant::ZERO + FIRST);
@@ -347,7 +353,8 @@ impl Cluster {
         }
     }
 
-    /// All is told: what became of each time of the steady jobs on each agent?
+    /// Once all runs are reported, checks the outcome of each scheduled time of the steady jobs on
+    /// each agent.
     fn ask_for_times(&mut self, until: Instant) {
         let state = &self.newest.1;
         let steady = self.alone.iter().flat_map(|alone| &alone.steady);
@@ -376,7 +383,7 @@ impl Cluster {
         }
     }
 
-    /// Whether an agent ran at that time and around it, with its clock and its disk in order.
+    /// Whether an agent was running around this time, with a correct clock and a working disk.
     fn is_well(&self, agent: Host, at: Instant) -> bool {
         self.plan.iter().all(|planned| {
             let (host, off) = match &planned.fault {
@@ -384,7 +391,7 @@ impl Cluster {
                 | Fault::Pause { host }
                 | Fault::SlowDisk { host, .. }
                 | Fault::Storage { host, .. } => (*host, Duration::ZERO),
-                // Times come so much earlier or later.
+                // Scheduled times shift by this much in either direction.
                 Fault::Clock { host, ahead } => (*host, Duration::from_nanos(ahead.unsigned_abs())),
                 Fault::Split { .. }
                 | Fault::Deaf { .. }
@@ -400,8 +407,8 @@ impl Cluster {
         })
     }
 
-    /// An agent writes something down: perhaps that it takes a time of a job. Somebody may have put its clock back before
-    /// another attempt.
+    /// Notifies the invariants if an agent's record claims a scheduled time. Retries are excluded,
+    /// because the clock may have been set back since the first attempt.
     pub(super) fn takes_time(&mut self, host: Host, record: &Record) {
         if let Record::Launched { assignment, .. } = record
             && let Some(run) = assignment.spec.local_run()
@@ -412,7 +419,8 @@ impl Cluster {
         }
     }
 
-    /// A process began: perhaps for a time that its agent took.
+    /// Notifies the invariants if a started process belongs to a scheduled time that its agent
+    /// claimed.
     pub(super) fn fires(&mut self, host: Host, assignment: &Assignment) {
         let Some(firing) = Firing::of(assignment) else {
             return;

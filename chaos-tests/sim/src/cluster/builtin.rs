@@ -1,5 +1,5 @@
-//! What the operator does with services and jobs: writes them, changes them in the middle of a deployment, ends what
-//! runs of them, and at last removes them all.
+//! The operator's actions on services and jobs: it writes them, changes them during deployments,
+//! kills their tasks, and finally removes them all.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,7 +109,8 @@ fn spec(rng: &mut Prng) -> ServiceSpec {
     }
 }
 
-/// A service of so many instances that nothing ends by itself, and that all have to serve while they are replaced.
+/// A service whose instances never exit by themselves, and must all stay available during an
+/// update.
 pub fn steady_service(rng: &mut Prng, instances: u32) -> ServiceSpec {
     ServiceSpec {
         instances,
@@ -127,7 +128,7 @@ pub fn steady_service(rng: &mut Prng, instances: u32) -> ServiceSpec {
     }
 }
 
-/// Writes a small service whose instances end by themselves every few seconds.
+/// Writes a small service whose instances exit every few seconds.
 pub(super) fn frail_service(rng: &mut Prng) -> ServicesCommand {
     let mut task = template(rng, Duration::from_secs(4));
     task.resources = Resources::scalar_of("cpus", Amount(10));
@@ -155,7 +156,8 @@ pub(super) fn frail_service(rng: &mut Prng) -> ServicesCommand {
     }
 }
 
-/// What is new may be a pod, or have a volume, or both; what is there stays what it is.
+/// The next definition. A new service may be a pod, have a volume, or both. An existing one keeps
+/// those properties.
 fn spec_after(rng: &mut Prng, old: Option<&ServiceSpec>) -> ServiceSpec {
     let (mut spec, kind) = (spec(rng), rng.below(10));
     let is_pod = old.map_or(kind < 2, ServiceSpec::is_pod);
@@ -268,7 +270,8 @@ fn scaling(rng: &mut Prng) -> Scaling {
     }
 }
 
-/// What the leader measured of a service that scales itself, true or not.
+/// A usage measurement of an autoscaled service, as the leader would commit it. It need not be
+/// accurate.
 fn measured(rng: &mut Prng, services: &Services) -> Option<ServicesCommand> {
     let (_, row, _) = services
         .definitions
@@ -307,7 +310,7 @@ fn trial(rng: &mut Prng) -> Trial {
     }
 }
 
-/// The next thing to do with services; at last they are removed.
+/// The next command for services. At the end, it removes them.
 pub(super) fn of_services(
     rng: &mut Prng,
     services: &Services,
@@ -379,7 +382,7 @@ pub(super) fn of_services(
     })
 }
 
-/// The next thing to do with jobs; at last they are removed.
+/// The next command for jobs. At the end, it removes them.
 pub(super) fn of_jobs(
     rng: &mut Prng,
     jobs: &Jobs,

@@ -1,5 +1,5 @@
-//! Commands that come again: a master that is wrong, or of an older life of the cluster, tells an agent
-//! what it was told long ago. Fences are there for exactly this.
+//! Replayed commands: a faulty master, or one of an older incarnation, sends an agent a command
+//! from long ago. Fences exist to reject these.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::network::{Host, Side};
 /// Commands that are remembered for each agent.
 const REMEMBERED: usize = 24;
 
-/// What was said to each agent, oldest first.
+/// The commands that were sent to each agent, oldest first.
 #[derive(Debug)]
 pub(super) struct Echoes {
     said: BTreeMap<NodeId, VecDeque<MasterMessage>>,
@@ -61,8 +61,8 @@ impl Echoes {
         }
     }
 
-    /// Something old: as it was, or as an older life of the cluster would say it, whose sessions may
-    /// have higher numbers.
+    /// Draws an old command: unchanged, or as from an older incarnation, whose session epochs may
+    /// be higher.
     fn draw(&mut self, node: NodeId) -> Option<MasterMessage> {
         let said = self.said.get(&node).filter(|said| !said.is_empty())?;
         let at = self.rng.below(said.len() as u64) as usize;
@@ -78,7 +78,8 @@ impl Echoes {
 }
 
 impl Cluster {
-    /// An agent with a session is told something old, if that is below what it has obeyed.
+    /// Replays an old command to an agent with a session, if its fence is below the one that the
+    /// agent has obeyed.
     pub(super) fn echo(&mut self, host: Host) {
         if host.0 < MASTERS || !self.hosts.get(host).up {
             return;

@@ -1,5 +1,5 @@
-//! Once all is well: one agent dies and must be missed in time; then every framework is torn down and
-//! must be served again under its new id.
+//! The final phase, after convergence. One agent dies, and its failure must be detected in time.
+//! Then every framework is torn down, and must be served again under a new id.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::disk::Loss;
 use crate::invariants::Fact;
 use crate::network::{Death, Host};
 
-/// In which a dead agent must be failed for all members and unreachable in the ledger: gossip takes
-/// 10 s at most, the lease then 6 s.
+/// The deadline for a dead agent to be failed for all members and unreachable in the ledger. Gossip
+/// takes at most 10 s, and the lease another 6 s.
 const MISSED: Duration = Duration::from_secs(40);
-/// In which all frameworks must have had another task each.
+/// The deadline for every framework to run another task.
 const SERVED: Duration = Duration::from_secs(150);
 
 impl Cluster {
@@ -37,12 +37,12 @@ impl Cluster {
         }
     }
 
-    /// Runs until all is well, or until then; says what is not.
+    /// Runs until the cluster has converged, or until `end`. Returns what has not converged.
     pub(super) fn settle(&mut self, end: Instant) -> Option<String> {
         self.settle_by(end, Cluster::unsettled)
     }
 
-    /// The same, by what somebody finds to be unsettled.
+    /// Like `settle`, with a custom convergence check.
     pub(super) fn settle_by(
         &mut self,
         end: Instant,
@@ -56,7 +56,7 @@ impl Cluster {
         unsettled(self)
     }
 
-    /// Who does not know that a node is dead.
+    /// Describes an observer that has not detected a node's death.
     fn unnoticed(&self, lost: Host) -> Option<String> {
         let (_, node) = self.identity(lost);
         for host in (0..NODES).map(Host).filter(|host| *host != lost) {

@@ -1,5 +1,5 @@
-//! A framework as a good client behaves: it launches, kills, acknowledges, reconciles, loses its
-//! stream and comes back. What it wants done are [`Deed`]s; what it is told are [`Word`]s.
+//! A well-behaved framework: it launches, kills, acknowledges, reconciles, loses its stream and
+//! resubscribes. Its outputs are [`Deed`]s, and its inputs are [`Word`]s.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,43 +18,43 @@ use shoal_api::{
 
 use super::processes::Script;
 
-/// How often a framework looks around.
+/// The interval of a framework's periodic work.
 pub const LOOK: Duration = Duration::from_millis(200);
-/// Silence after which its stream is given up. Source: Mesos, five heartbeats.
+/// The silence after which it abandons its stream. Source: Mesos, five heartbeats.
 const SILENCE: Duration = Duration::from_secs(75);
 /// How long a call may take before its outcome counts as unknown.
 const CALL_TIMEOUT: Duration = Duration::from_secs(12);
-/// Calls that wait for their answers.
+/// The maximum number of outstanding calls.
 const CALLS: usize = 64;
 
-/// What a framework wants done.
+/// An action that a framework requests.
 #[derive(Clone, Debug)]
 pub enum Deed {
     /// Open a subscription at that master.
     Dial(usize),
-    /// Give the subscription's connection up.
+    /// Close the subscription's connection.
     Hangup,
     /// Call any master.
     Call {
         /// Its number.
         number: u64,
-        /// At which master.
+        /// The master that receives it.
         master: usize,
-        /// What.
+        /// The call.
         call: Box<FrameworkCall>,
     },
 }
 
-/// What a framework is told.
+/// An input of a framework.
 #[derive(Clone, Debug)]
 pub enum Word {
-    /// The connection is there.
+    /// The connection is established.
     Connected,
     /// The subscription was accepted.
     Opened(FrameworkId, StreamId),
-    /// It was not.
+    /// The subscription was refused.
     Refused {
-        /// It is told so by an ERROR event.
+        /// Whether the refusal arrives as an ERROR event.
         event: bool,
     },
     /// An event of the stream.
@@ -63,9 +63,9 @@ pub enum Word {
     Closed,
     /// A call was answered.
     Answered {
-        /// Of the call.
+        /// The call's number.
         number: u64,
-        /// Committed, or refused.
+        /// Whether it was committed rather than refused.
         done: bool,
     },
 }
@@ -73,13 +73,13 @@ pub enum Word {
 /// A task as its framework knows it.
 #[derive(Clone, Debug)]
 pub struct Tracked {
-    /// Its latest state; none before the first word of it.
+    /// Its latest state, or `None` before its first update.
     pub state: Option<TaskState>,
     /// Where it was launched.
     pub agent: AgentId,
-    /// It should end.
+    /// When the framework asked to kill it.
     killed: Option<Instant>,
-    /// When it was last asked about.
+    /// When it was last reconciled.
     asked: Instant,
 }
 
@@ -98,22 +98,22 @@ struct Acknowledgement {
     update: UpdateId,
 }
 
-/// How a framework behaves, drawn once.
+/// The behaviour of a framework, drawn once.
 #[derive(Clone, Copy, Debug)]
 struct Manners {
-    /// Tasks at a time.
+    /// The number of concurrent tasks.
     target: usize,
     /// Offers held for a while, per mille.
     holds: u16,
     /// Acknowledgements forgotten once, per mille.
     forgets: u16,
-    /// Kills a task of its own per look, per mille.
+    /// The chance per tick of killing one of its tasks, per mille.
     kills: u16,
-    /// Drops its own stream per look, per mille.
+    /// The chance per tick of dropping its stream, per mille.
     drops: u16,
-    /// Tears itself down per look, per mille.
+    /// The chance per tick of tearing itself down, per mille.
     tears: u16,
-    /// Asks what became of a task per look, per mille.
+    /// The chance per tick of reconciling a task, per mille.
     asks: u16,
 }
 
@@ -122,11 +122,11 @@ struct Manners {
 pub struct Framework {
     /// Its number among the frameworks.
     pub number: usize,
-    /// As it subscribes.
+    /// The info that it subscribes with.
     pub info: FrameworkInfo,
-    /// Its tasks that it has not seen end.
+    /// Its tasks that it has not seen terminate.
     pub tasks: BTreeMap<Arc<str>, Tracked>,
-    /// Tasks that it saw end, by state.
+    /// The number of tasks that it saw terminate, by state.
     pub ended: BTreeMap<TaskState, u64>,
     /// Tasks that it launched.
     pub launched: u64,
@@ -140,7 +140,7 @@ pub struct Framework {
     manners: Manners,
     reconcile_at: Instant,
     calm: bool,
-    /// Tasks to be launched although it is calm.
+    /// The tasks that it must still launch after the faults have ended.
     pub wanted: usize,
     /// Whether it also reserves resources, with operations that have an id.
     pub operates: bool,
@@ -213,7 +213,7 @@ impl Framework {
         }
     }
 
-    /// No more faults follow: bring everything to an end.
+    /// Winds down its work, because no more faults follow.
     pub fn calm_down(&mut self) {
         self.calm = true;
     }
@@ -238,7 +238,7 @@ impl Framework {
         self.stream.is_some()
     }
 
-    /// What it wants done.
+    /// Takes its pending actions.
     pub fn take_deeds(&mut self) -> Vec<Deed> {
         std::mem::take(&mut self.deeds)
     }
@@ -266,7 +266,7 @@ impl Framework {
         true
     }
 
-    /// Something was said.
+    /// Handles an input.
     pub fn hear(&mut self, now: Instant, word: Word) {
         match word {
             Word::Connected => self.connection = Connection::Open { heard: now },
@@ -293,7 +293,7 @@ impl Framework {
         }
     }
 
-    /// Whether these were launched is not known: ask soon.
+    /// Schedules an early reconciliation for launches whose outcome is unknown.
     fn doubt(&mut self, launches: &[Arc<str>]) {
         for task in launches {
             if let Some(tracked) = self.tasks.get_mut(task) {
@@ -310,7 +310,7 @@ impl Framework {
         self.acknowledgements.clear();
     }
 
-    /// The id is gone for ever, and with it all its tasks.
+    /// Starts over after its id was permanently removed, along with all its tasks.
     fn start_anew(&mut self, now: Instant) {
         self.lost(now);
         self.info.id = None;
@@ -400,7 +400,7 @@ impl Framework {
         let Some(AgentName::Id(agent)) = status.agent else {
             return;
         };
-        // A task that was given up, or launched by an earlier life, is adopted and ended.
+        // A task that was abandoned, or launched before a restart, is adopted and killed.
         let unknown = Tracked {
             state: None,
             agent,
@@ -415,7 +415,7 @@ impl Framework {
         tracked.asked = now;
     }
 
-    /// Looks around.
+    /// Performs the periodic work.
     pub fn look(&mut self, now: Instant) {
         match self.connection {
             Connection::None { retry } if retry <= now => {
@@ -655,7 +655,7 @@ impl Framework {
     }
 
     fn wanted(&mut self, left: &Resources) -> Resources {
-        // Little is lent at a time: who borrows takes what there is.
+        // Revocable resources are scarce, so a task takes whatever is offered.
         let lent = left.revocable();
         let borrows = !lent.is_empty() && self.rng.chance(700);
         let scalar = |name: &str, amount: u64| {

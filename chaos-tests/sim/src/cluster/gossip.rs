@@ -1,4 +1,4 @@
-//! The members: each node's gossip machine, and what nodes make of it.
+//! Each node's gossip state machine, and how nodes use its output.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ pub(super) struct Gossip {
     machine: Option<Membership>,
     generation: Option<shoal_api::Generation>,
     wake: Option<shoal_api::Instant>,
-    /// Somebody declared this life dead, or may have taken it for the one before.
+    /// Whether a member declared this generation dead, or may have mistaken it for the previous
+    /// one.
     declared: bool,
     renewals: u64,
 }
@@ -35,7 +36,7 @@ impl Gossip {
     }
 }
 
-/// After the last fault, how long a suspect may take to hear of it and to refute.
+/// How long after the last fault a suspect may take to learn of the suspicion and refute it.
 const QUIET: Duration = Duration::from_secs(3);
 
 /// The member that an event declares dead.
@@ -51,7 +52,7 @@ fn declared_dead(event: &MemberEvent) -> Option<&Member> {
 /// The address of the first host.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
-/// Where a host gossips.
+/// A host's gossip address.
 pub(super) fn address(host: Host) -> SocketAddr {
     let ip = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + host.0 as u32);
     SocketAddr::new(IpAddr::V4(ip), 7946)
@@ -65,7 +66,7 @@ fn host_at(address: SocketAddr) -> Option<Host> {
     Some(Host(host as usize))
 }
 
-/// Where a host's peer port is.
+/// A host's peer address.
 pub(super) fn peer(host: Host) -> HostPort {
     HostPort::new(&format!("10.0.0.{}", host.0 + 1), 7947)
 }
@@ -170,7 +171,7 @@ impl Cluster {
                         self.send_datagram(host, to, Packet::Gossip(bytes));
                     }
                 }
-                // Only datagrams here: whatever goes by stream must work without.
+                // Only datagrams are simulated here, so the gossip must work without streams.
                 Output::Open { stream, .. } => {
                     let now = self.hosts.clock(host, self.queue.now());
                     if let Some(machine) = &mut self.gossips[host.0].machine {
@@ -195,7 +196,7 @@ impl Cluster {
                 Output::Time { node, time } => {
                     self.step_agent(host, shoal_agent::Input::Witness { node, time });
                 }
-                // A wiped master's name is still its old self's until that one has failed.
+                // A wiped master's name belongs to its old identity until that is declared failed.
                 Output::NameRefused { .. } | Output::SeedAnswered { .. } => {}
                 Output::Direct { from, bytes } => {
                     self.site_note_arrives(host, from);
@@ -226,7 +227,7 @@ impl Cluster {
         }
     }
 
-    /// A member takes a new identity only if somebody declared it dead.
+    /// Checks that a member takes a new identity only after it was declared dead.
     fn check_renewals(&mut self, host: Host) {
         let gossip = &mut self.gossips[host.0];
         let renewals = gossip.machine.as_ref().map(|m| m.stats().renewals);
@@ -241,7 +242,7 @@ impl Cluster {
         self.gossips[host.0].renewals = renewals;
     }
 
-    /// A member that has been up among friends for a while is not declared dead.
+    /// Checks that no running member is declared dead once the faults have been over for a while.
     fn check_declared(&mut self, host: Host, event: &MemberEvent) {
         let (troubles, last) = self.trouble;
         let Some(member) = declared_dead(event) else {
@@ -264,7 +265,7 @@ impl Cluster {
         }
     }
 
-    /// What a host's gossip makes of a node.
+    /// The status of a node in a host's gossip.
     pub(super) fn status_at(&self, host: Host, node: NodeId) -> Option<MemberStatus> {
         let mut members = self.gossips[host.0].machine.as_ref()?.members();
         let found = members.find(|member| member.id == node);

@@ -1,4 +1,4 @@
-//! The offers that are in the hands of frameworks, by the stream on which they were told.
+//! The offers that frameworks hold, by the stream that delivered them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,14 @@ use super::Cluster;
 use crate::invariants::Fact;
 use crate::network::Host;
 
-/// Streams that go on, each with its master and with what was told there and not answered.
+/// The open streams, each with its master and its unanswered offers.
 #[derive(Debug, Default)]
 pub(super) struct Handed {
     streams: BTreeMap<Conn, (Host, BTreeSet<OfferId>)>,
 }
 
 impl Handed {
-    /// A master says something on a stream.
+    /// Records a notice that a master sends on a stream.
     pub(super) fn told(&mut self, host: Host, conn: Conn, notice: &Notice) {
         let (_, held) = self
             .streams
@@ -51,19 +51,20 @@ impl Handed {
         }
     }
 
-    /// A stream is over.
+    /// Records that a stream has closed.
     pub(super) fn closed(&mut self, conn: Conn) {
         self.streams.remove(&conn);
     }
 
-    /// A master is gone, and its streams with it.
+    /// Records that a master has died, which closes its streams.
     pub(super) fn died(&mut self, host: Host) {
         self.streams.retain(|_, (holder, _)| *holder != host);
     }
 }
 
 impl Cluster {
-    /// What a master has said was all: no stream of its may hold an offer that its ledger lacks.
+    /// Checks, after a master has emitted all its outputs, that none of its streams holds an offer
+    /// that its ledger lacks.
     pub(super) fn check_handed(&mut self, host: Host) {
         let Some(machine) = &self.masters[host.0].machine else {
             return;

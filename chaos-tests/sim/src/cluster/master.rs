@@ -1,4 +1,4 @@
-//! One master: its machine, its disk, its streams to the other masters.
+//! One master: its state machine, its disk and its streams to the other masters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +22,10 @@ use crate::invariants::Fact;
 use crate::log::{LogImage, LogWrite, after_crash, honesty};
 use crate::network::{Host, Side, StreamNumber};
 
-/// Entries between two snapshots: few, so that they happen.
+/// Entries between two snapshots. The number is low, so that snapshots occur in every run.
 const SNAPSHOT_ENTRIES: u64 = 400;
 
-/// What a master may say to one input; more is a loop.
+/// The maximum number of outputs for one input. More indicates a loop.
 const OUTPUTS_AT_ONCE: u64 = 100_000;
 
 /// One master and what belongs to its host.
@@ -41,7 +41,7 @@ pub(super) struct MasterNode {
     wake: Option<shoal_api::Instant>,
 }
 
-/// An injected bug: a command says which session it is of, and not where in it.
+/// An injected bug: a command's fence has the session, but not the ledger index.
 fn forget_index(message: &mut MasterMessage) {
     if let Some(fence) = fence_of(message) {
         fence.index = Index(0);
@@ -130,7 +130,8 @@ impl Cluster {
         self.step_master(host, Input::Calendar(calendar));
     }
 
-    /// The process dies. Who may lose its disk: one at a time, until it is replaced.
+    /// Crashes the master's process. Only one master at a time may lose its disk, until it is
+    /// replaced.
     pub(super) fn crash_master(&mut self, host: Host, loss: Loss) {
         let loss = loss.of_one_at_a_time(self.may_wipe());
         self.handed.died(host);
@@ -295,7 +296,7 @@ impl Cluster {
         self.masters[to.0].links[from.0] = Some((stream, Side::Listener));
     }
 
-    /// One input, and all that comes of it.
+    /// Feeds one input to a master, and executes all its outputs.
     pub(super) fn step_master(&mut self, host: Host, input: Input) {
         self.give_master(host, input);
         self.pump_master(host);
@@ -338,7 +339,7 @@ impl Cluster {
         }
     }
 
-    /// Looks at what a master has applied.
+    /// Shows the invariants what a master has applied.
     fn observe(&mut self, host: Host) {
         let master = &mut self.masters[host.0];
         let Some(machine) = &master.machine else {
@@ -382,7 +383,7 @@ impl Cluster {
         }
     }
 
-    /// There is room again: what waits is written.
+    /// The disk has space again, so the pending writes proceed.
     pub(super) fn master_has_room(&mut self, host: Host) {
         let last = self.masters[host.0].disk.last();
         self.sync_soon(host, last);

@@ -1,7 +1,6 @@
-//! Everything: masters, agents, their gossip, the processes they run, and frameworks that use them.
+//! The full cluster: masters, agents, their gossip, the processes that they run, and frameworks.
 //!
-//! Hosts are numbered: masters first, then agents, then frameworks, then an operator; each can be cut
-//! off.
+//! Hosts are numbered in the order masters, agents, frameworks, operator. Each can be partitioned.
 
 mod agent;
 mod alone;
@@ -72,14 +71,14 @@ const HOSTS: usize = NODES + FRAMEWORKS + 1;
 /// How long the world may take to settle after the faults. An agent that the gossip believes to be
 /// alive keeps its lease for 75 s, an update is repeated after at most 600 s.
 const CALM: Duration = Duration::from_secs(900);
-/// How often it is asked whether it has.
+/// How often convergence is checked.
 const ASK: Duration = Duration::from_secs(5);
 /// Events that a second of virtual time may have on average; a busy world has a tenth of them.
 const EVENTS_PER_SECOND: u64 = 10_000;
-/// The cluster.
+/// The cluster's id.
 const CLUSTER: ClusterId = ClusterId(0x0511_70a1);
 
-/// What a keeper is asked to do.
+/// A request to a keeper.
 #[derive(Clone, Debug)]
 enum Deed {
     Listen {
@@ -112,7 +111,7 @@ enum Driver {
     Lanes,
 }
 
-/// What happens.
+/// An event in the simulation's queue.
 #[derive(Debug)]
 enum Event {
     Carried(Carried<Packet>),
@@ -185,13 +184,13 @@ enum Event {
     End(usize),
 }
 
-/// A call on its way, as the omniscient sees it.
+/// A call in flight, as the simulator sees it.
 #[derive(Clone, Debug)]
 struct Asked {
     framework: usize,
     number: u64,
     call: Box<shoal_api::call::FrameworkCall>,
-    /// Whether the master's ledger had the call's task when it was asked.
+    /// Whether the master's ledger had the call's task when the call arrived.
     had_task: bool,
 }
 
@@ -210,7 +209,7 @@ pub struct Cluster {
     asks: BTreeMap<Ask, Asked>,
     last_ask: u64,
     last_run: u64,
-    /// Tasks that had to give back what they borrowed.
+    /// The tasks whose revocable resources were reclaimed.
     preempted: u64,
     /// Processes that agents started again by themselves.
     restarted: u64,
@@ -227,9 +226,9 @@ pub struct Cluster {
     aimed: Aimed,
     handed: handed::Handed,
     echoes: echo::Echoes,
-    /// What is asked of a cluster that does nothing but run jobs at their times.
+    /// The workload of a cluster that only runs scheduled jobs.
     times: Option<times::Times>,
-    /// The same, where agents run them by themselves.
+    /// The same for local jobs, which agents schedule themselves.
     alone: Option<alone::Alone>,
     /// The operator of a cluster that runs only services.
     workload: Option<services::Workload>,
@@ -246,14 +245,14 @@ pub struct Cluster {
     lanes: whole::LaneClients,
     /// The masters that were wiped or replaced by a restore. A restored quorum lists them as removed.
     lost_masters: Vec<shoal_api::RaftId>,
-    /// Faults that are at work, and when the last one began or ended.
+    /// The number of active faults, and when the last one began or ended.
     trouble: (usize, Instant),
     settled_at: Instant,
     seed: u64,
 }
 
 impl Cluster {
-    /// A founded cluster and a plan of faults for so long.
+    /// A bootstrapped cluster, with faults for the duration `faulty`.
     pub fn new(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
         Cluster::build(seed, Cluster::plan(seed, faulty), bug, (None, None, None))
     }
@@ -347,7 +346,7 @@ impl Cluster {
         MASTERS + self.agents.len()
     }
 
-    /// Whether anybody uses the cluster but those who have jobs in it.
+    /// Whether frameworks use the cluster, rather than only jobs.
     fn has_frameworks(&self) -> bool {
         if let Some(whole) = &self.whole {
             return whole.features.has(whole::Feature::Frameworks);
@@ -412,7 +411,7 @@ impl Cluster {
         }
     }
 
-    /// Runs the faults, then the calm until all is well, or too long.
+    /// Runs the faults, and then continues until the cluster converges or times out.
     pub fn run(mut self, faulty: Duration) -> Report {
         let calm = Instant::ZERO + faulty;
         if let Err(why) = unwound(|| self.live(calm)) {
@@ -519,7 +518,8 @@ impl Cluster {
         }
     }
 
-    /// A world in which ever more happens in ever less time never converges: say so and stop.
+    /// Reports a violation and stops if the event rate runs away, because such a world never
+    /// converges.
     fn bound(&mut self) {
         self.happened += 1;
         let seconds = self.queue.now().since(Instant::ZERO).as_secs() + 10;
@@ -536,7 +536,7 @@ impl Cluster {
         self.watch.tell(self.queue.now(), fact);
     }
 
-    /// The host whose process an event needs; it waits while that one is paused.
+    /// The host whose process handles an event. The event waits while that host is paused.
     fn runner(&self, event: &Event) -> Option<Host> {
         match event {
             Event::Carried(Carried::Datagram { to, .. }) => Some(*to),
@@ -568,7 +568,7 @@ impl Cluster {
         }
     }
 
-    /// The life that an event is for; it is void after it.
+    /// The host and the generation that an event is for. A later generation ignores it.
     fn life(event: &Event) -> Option<(Host, u64)> {
         match event {
             Event::WakeMaster { host, life }
@@ -744,7 +744,7 @@ impl Cluster {
         self.masters.iter().position(leads).map(Host)
     }
 
-    /// Somebody wrote down a vote while that is dangerous.
+    /// Crashes a host that ran into an ambush, and schedules its restart.
     fn ambushed(&mut self, host: Host) {
         self.crash(host, Death::Process, Loss::UnderWay);
         let back = self.queue.now() + self.aimed.back(host.0 >= MASTERS);

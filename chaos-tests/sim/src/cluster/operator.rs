@@ -1,5 +1,5 @@
-//! An operator at the command line: creates one-off runs and ends some of them, plans maintenances of machines and
-//! carries them out, at any master.
+//! An operator at the command line, who creates and kills one-off runs, and schedules and performs
+//! maintenance, at any master.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use super::{Cluster, Driver, Event, FRAMEWORKS, MASTERS, NODES, Packet, builtin,
 use crate::invariants::Fact;
 use crate::network::Host;
 
-/// How often the operator does something, at most.
+/// The longest pause between two of the operator's actions.
 const PACE: Duration = Duration::from_secs(6);
 
-/// What is typed.
+/// A command of the operator.
 #[derive(Clone, Debug)]
 pub(super) enum Order {
     Create(Box<RunSpec>),
@@ -41,7 +41,7 @@ pub(super) struct Operator {
     calm: bool,
 }
 
-/// Where the operator sits.
+/// The operator's host.
 pub(super) const DESK: Host = Host(NODES + FRAMEWORKS);
 
 impl Operator {
@@ -84,7 +84,7 @@ impl Operator {
 }
 
 impl Operator {
-    /// The next thing to do about machines: none is away for long, and at last none is.
+    /// The next maintenance order. No machine stays down for long, and at the end all are up.
     fn maintain(&mut self, offers: &Offers) -> Option<MaintenanceOrder> {
         let down = offers.machines().find(|row| row.mode == MachineMode::Down);
         let hurries = self.calm || self.rng.chance(300);
@@ -122,7 +122,7 @@ impl Operator {
 }
 
 impl Operator {
-    /// The next thing to do with services or jobs.
+    /// The next command for services or jobs.
     fn build(&mut self, state: &State, wall: Timestamp) -> Option<Order> {
         let (rng, calm) = (&mut self.rng, self.calm);
         let services = |rng: &mut Prng| {
@@ -141,7 +141,7 @@ impl Operator {
 }
 
 impl Cluster {
-    /// The operator does the next thing.
+    /// Performs the operator's next action.
     pub(super) fn operate(&mut self) {
         let open: Vec<RunId> = self
             .newest
@@ -206,7 +206,8 @@ impl Cluster {
         self.step_master(host, Input::Request { ask, request });
     }
 
-    /// A master answers the operator: what it says must be in its ledger. False if it is not for him.
+    /// Checks a master's answer to the operator against that master's ledger. Returns false if the
+    /// answer is for another client.
     pub(super) fn operator_answered(&mut self, host: Host, ask: Ask, answer: &Answer) -> bool {
         let Some(order) = self.operator.asked.remove(&ask) else {
             return false;

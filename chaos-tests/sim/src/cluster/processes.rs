@@ -1,7 +1,7 @@
-//! The processes that really run, and the keepers that are their parents.
+//! The simulated processes, and the keepers that are their parents.
 //!
-//! A keeper outlives its agent; the machine's death ends both. What a task does is written in its
-//! command: how long it runs, how it exits, whether it minds a TERM.
+//! A keeper outlives its agent, and a machine failure kills both. A task's command encodes its
+//! behaviour: its run time, its exit code, and whether it ignores SIGTERM.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use shoal_api::{Command, Instant, TaskKey, Timestamp};
 /// What a simulated command does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Script {
-    /// How long it runs if nobody ends it.
+    /// How long it runs unless it is killed.
     pub runs: Duration,
-    /// How it exits then.
+    /// Its exit code.
     pub code: u8,
-    /// Whether it goes on after a TERM.
+    /// Whether it ignores SIGTERM.
     pub stubborn: bool,
 }
 
@@ -53,13 +53,13 @@ impl Script {
 /// One process.
 #[derive(Clone, Debug)]
 pub struct Process {
-    /// Which of all that ever ran.
+    /// Its number among all processes of the run.
     pub run: u64,
-    /// What it was started for.
+    /// The task that it runs.
     pub assignment: Arc<Assignment>,
     /// What it does.
     pub script: Script,
-    /// How it is.
+    /// Its state.
     pub seen: Seen,
 }
 
@@ -69,7 +69,7 @@ impl Process {
         matches!(self.seen, Seen::Running { .. })
     }
 
-    /// What it uses: for a minute all that it can, then little for two, each in its own rhythm.
+    /// Its usage: the maximum for one minute, then little for two, with a phase of its own.
     pub fn uses(&self, now: Instant) -> Use {
         const BUSY: u64 = 60;
         const ROUND: u64 = 180;
@@ -85,9 +85,9 @@ impl Process {
 /// The keeper of one agent, with its journal.
 #[derive(Debug)]
 pub struct Keeper {
-    /// Of the machine under it.
+    /// The boot id of its machine.
     pub boot: BootId,
-    /// The life of the agent that it talks to.
+    /// The generation of the agent that it is connected to.
     pub listener: Option<u64>,
     /// When it kills each task that has a lease, in virtual time.
     pub leases: BTreeMap<TaskKey, Instant>,
@@ -105,7 +105,7 @@ impl Keeper {
         }
     }
 
-    /// All that it knows, as it tells it to an agent.
+    /// All its tasks, as it reports them to an agent.
     pub fn list(&self) -> Vec<KeeperTask> {
         self.known
             .keys()
@@ -113,7 +113,7 @@ impl Keeper {
             .collect()
     }
 
-    /// One task, as it tells it to an agent.
+    /// One task, as it reports it to an agent.
     pub fn tell(&self, task: &TaskKey) -> Option<KeeperTask> {
         let process = self.known.get(task)?;
         Some(KeeperTask {
@@ -127,7 +127,7 @@ impl Keeper {
         self.known.values()
     }
 
-    /// Starts a process unless its key is known; true if it did.
+    /// Starts a process unless its key is known. Returns whether it started one.
     pub fn spawn(&mut self, run: u64, assignment: &Arc<Assignment>, now: Timestamp) -> bool {
         if self.known.contains_key(&assignment.key) {
             return false;
@@ -152,7 +152,8 @@ impl Keeper {
         self.known.get(task).filter(|process| process.runs())
     }
 
-    /// A process ends; false if it did before, or is another run.
+    /// Records the exit of a process. Returns false if it had already exited, or belongs to another
+    /// run.
     pub fn end(&mut self, task: &TaskKey, run: u64, end: End, at: Timestamp) -> bool {
         match self.known.get_mut(task) {
             Some(process) if process.run == run && process.runs() => {
@@ -163,7 +164,7 @@ impl Keeper {
         }
     }
 
-    /// What a signal does: how the process will end, and how soon.
+    /// The effect of a signal: how the process will exit, and how soon.
     pub fn signal(&self, task: &TaskKey, signal: Signal) -> Option<(u64, Exit, Duration)> {
         let process = self.running(task)?;
         match signal {
@@ -173,7 +174,7 @@ impl Keeper {
         }
     }
 
-    /// A task that has ended is forgotten.
+    /// Forgets a task that has exited.
     pub fn forget(&mut self, task: &TaskKey) {
         if self.known.get(task).is_some_and(|process| !process.runs()) {
             self.known.remove(task);
@@ -186,7 +187,7 @@ impl Keeper {
         self.known.clear();
     }
 
-    /// The machine dies: so does all that runs. Returns what did.
+    /// Kills all processes, because the machine fails. Returns their tasks.
     pub fn power_off(&mut self, boot: BootId, at: Timestamp) -> Vec<TaskKey> {
         self.boot = boot;
         self.leases.clear();

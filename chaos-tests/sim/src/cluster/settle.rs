@@ -1,4 +1,4 @@
-//! What must be true some time after the faults ended, whatever they were.
+//! The conditions that must hold some time after the faults have ended, whatever they were.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{AGENTS, Cluster, MASTERS, NODES};
 use crate::network::Host;
 
 impl Cluster {
-    /// The first thing that is not as it should be.
+    /// The first thing that has not converged.
     pub(super) fn unsettled(&self) -> Option<String> {
         self.unsettled_masters()
             .or_else(|| self.unsettled_agents())
@@ -22,7 +22,7 @@ impl Cluster {
             .or_else(|| self.unsettled_gossip())
     }
 
-    /// The same where there are no frameworks.
+    /// The same for a cluster without frameworks.
     pub(super) fn unsettled_without_frameworks(&self) -> Option<String> {
         self.unsettled_masters()
             .or_else(|| self.unsettled_agents())
@@ -89,7 +89,7 @@ impl Cluster {
             if sum != row.info.resources {
                 return Some(format!("agent {id}: free and offered is {sum}"));
             }
-            // Services are removed at last, with their volumes.
+            // Services are removed at the end, with their volumes.
             if *row.info.resources.as_configured() != row.info.resources {
                 return Some(format!("agent {id} still keeps {}", row.info.resources));
             }
@@ -128,7 +128,7 @@ impl Cluster {
         ))
     }
 
-    /// What removed the services has come to its end, unless somebody has it stand still.
+    /// Checks that the deployments that remove the services have finished, unless they are paused.
     fn unsettled_services(&self) -> Option<String> {
         let mut all = self.newest.1.services.deployments.all();
         let (id, row) = all.find(|(_, row)| row.runs() && row.paused.is_none())?;

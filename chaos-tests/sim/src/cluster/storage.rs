@@ -1,4 +1,4 @@
-//! Disks that tear, rot, are full or fail, and what a node makes of that.
+//! Torn writes, bit rot, full disks and failed syncs, and how nodes react to them.
 
 use super::{Cluster, Event, MASTERS};
 use crate::disk::{Damage, Loss};
@@ -6,7 +6,7 @@ use crate::faults::Storage;
 use crate::network::{Death, Host};
 
 impl Cluster {
-    /// Something begins or ends to be wrong with a disk.
+    /// Begins or ends a disk fault.
     pub(super) fn storage(&mut self, host: Host, what: Storage, begins: bool) {
         let is_master = host.0 < MASTERS;
         match what {
@@ -14,7 +14,7 @@ impl Cluster {
                 self.crash(host, Death::Machine, Loss::Damage(Damage::Torn));
             }
             Storage::Rot if begins => {
-                // The tasks of an agent that forgets them must not go on.
+                // An agent that forgets its tasks must not leave them running.
                 let death = if is_master {
                     Death::Process
                 } else {
@@ -25,7 +25,8 @@ impl Cluster {
             Storage::Torn | Storage::Rot => self.start(host),
             Storage::Full => self.full(host, begins),
             Storage::Broken => {
-                // A master that halts does not come back as it was: one at a time.
+                // A halted master does not return with its old identity, so only one at a time may
+                // halt.
                 let may = !is_master || self.may_wipe();
                 self.hosts.get_mut(host).disk_broken = begins && may;
                 if !begins {
@@ -50,8 +51,8 @@ impl Cluster {
         }
     }
 
-    /// A sync failed: a master halts, and its operator resets it; an agent ends, and reads what there is
-    /// when it is started again.
+    /// Handles a failed sync. A master halts, and its operator resets it. An agent exits, and
+    /// recovers what is on its disk when it restarts.
     pub(super) fn sync_failed(&mut self, host: Host) {
         self.hosts.get_mut(host).disk_broken = false;
         let loss = if host.0 < MASTERS {
@@ -62,7 +63,7 @@ impl Cluster {
         self.crash(host, Death::Process, loss);
     }
 
-    /// What was written is synced in a while.
+    /// Schedules the sync of the writes so far.
     pub(super) fn sync_soon(&mut self, host: Host, through: u64) {
         let life = self.hosts.get(host).life;
         let at = self.hosts.disk_done(host, self.queue.now());

@@ -1,6 +1,7 @@
-//! A cluster that does nothing but run jobs at their times, as Jepsen asked it of Chronos.
+//! A cluster that only runs scheduled jobs, as in Jepsen's Chronos test.
 //!
-//! Five machines: each has an agent, and the first three have a master. Nobody is cut off from whoever adds jobs.
+//! There are five machines. Each has an agent, and the first three have a master. The clients that
+//! add jobs are never partitioned.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,42 +24,42 @@ use crate::network::{Death, Host};
 use crate::report::{Violation, unwound};
 use crate::trace::Trace;
 
-/// How often it is looked whose turn it is.
+/// How often the clients and the nemesis are polled.
 const BEAT: Duration = Duration::from_millis(100);
 
-/// Jobs that are asked for, and what is seen of their runs.
+/// The requested jobs, and their observed runs.
 #[derive(Debug)]
 pub struct Times {
     terms: Terms,
     rng: Prng,
     /// When each client adds its next job.
     clients: Vec<Instant>,
-    /// When something breaks next.
+    /// The time of the next fault.
     strike: Instant,
-    /// When the clients are looked at next.
+    /// When the clients are next polled.
     beat: Instant,
     last: u64,
     asked: BTreeMap<JobName, Asked>,
     accepted: Vec<Asked>,
-    /// By the number of the process.
+    /// The runs, by process number.
     runs: BTreeMap<u64, Ran>,
 }
 
-/// What came of a trial.
+/// The result of a trial.
 #[derive(Debug)]
 pub struct Trial {
     /// Its seed.
     pub seed: u64,
-    /// Everything that happened, in one number.
+    /// The hash of all its events.
     pub trace: Trace,
-    /// Each job that was acknowledged, and what became of its times.
+    /// Each acknowledged job, and the outcome of its scheduled times.
     pub jobs: Vec<(Asked, Judgement)>,
-    /// A promise of all clusters that was broken.
+    /// The violation of a general cluster invariant, if any.
     pub violation: Option<Violation>,
 }
 
 impl Trial {
-    /// Whether what was promised on these terms was kept.
+    /// Whether the trial passed under these terms.
     pub fn is_kept(&self, terms: &Terms) -> bool {
         let is_right = |job: &Judgement| job.is_valid() && (!terms.exact || job.extra.is_empty());
         self.violation.is_none() && self.jobs.iter().all(|(_, job)| is_right(job))
@@ -101,7 +102,7 @@ impl Times {
         }
     }
 
-    /// Who is killed does not come to the end of the command.
+    /// A killed process does not reach the end of its command.
     pub(super) fn ended(&mut self, run: u64, end: &End, at: Timestamp) {
         if let (End::Exit(Exit::Code(0)), Some(ran)) = (end, self.runs.get_mut(&run)) {
             ran.end = Some(at);
@@ -144,7 +145,7 @@ fn machines(numbers: &[usize]) -> Vec<Host> {
     numbers.iter().flat_map(|number| machine(*number)).collect()
 }
 
-/// What breaks next: for how many seconds, and after how many the next thing does.
+/// Draws the next faults, their duration in seconds, and the seconds until the following ones.
 fn draw(terms: Terms, leader: Option<Host>, numbers: &[usize]) -> (Vec<Fault>, u64, u64) {
     let split = |group: &[usize], rest: &[usize]| Fault::Split {
         group: machines(group),
@@ -202,7 +203,7 @@ fn draw(terms: Terms, leader: Option<Host>, numbers: &[usize]) -> (Vec<Fault>, u
 }
 
 impl Cluster {
-    /// One trial: jobs are added while things break, then all runs are read and judged.
+    /// Runs one trial: jobs are added during faults, and then all runs are collected and judged.
     pub fn keep_times(seed: u64, terms: Terms) -> Trial {
         let times = Times::new(terms, &Prng::new(seed));
         let mut world = Cluster::build(seed, Vec::new(), None, (Some(times), None, None));
@@ -225,7 +226,7 @@ impl Cluster {
         }
     }
 
-    /// Whoever's turn it is adds a job, and breaks something.
+    /// Adds the jobs and injects the faults that are due.
     pub(super) fn keep_adding(&mut self) {
         let now = self.queue.now();
         let wall = self.hosts.calendar(DESK, now);
@@ -278,7 +279,7 @@ impl Cluster {
         }
         let (faults, lasts, every) = draw(terms, leader, &numbers);
         times.strike = match terms.nemesis {
-            // Until a job says when it is due.
+            // Rescheduled once a job's due time is known.
             Nemesis::Due => Instant::NEVER,
             _ => now + Duration::from_secs(every),
         };

@@ -1,4 +1,4 @@
-//! What travels between the hosts, and how it is handed to whom it reaches.
+//! The packets between hosts, and their delivery.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::framework::Word;
 use super::{Cluster, Event, MASTERS, NODES, operator};
 use crate::network::{Carried, Host, Out, Side, StreamNumber};
 
-/// What travels.
+/// A message between hosts.
 #[derive(Clone, Debug)]
 pub(super) enum Packet {
     /// A datagram between members.
@@ -46,7 +46,7 @@ pub(super) enum Packet {
         number: u64,
         done: bool,
     },
-    /// What the operator typed.
+    /// A command of the operator.
     Order(operator::Order),
     /// The name of a lane, first on a placer's stream.
     OpenLane(Arc<str>),
@@ -199,7 +199,7 @@ impl Cluster {
         }
     }
 
-    /// One end of a stream learns that it is gone.
+    /// Notifies one end of a stream that the stream has closed.
     fn lost(&mut self, stream: StreamNumber, side: Side, me: Host, other: Host) {
         let nodes = self.nodes();
         match (me.0, other.0) {

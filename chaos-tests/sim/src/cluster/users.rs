@@ -1,4 +1,4 @@
-//! The lines between frameworks and masters: subscriptions, calls, answers.
+//! The connections between frameworks and masters: subscriptions, calls and answers.
 
 use std::time::Duration;
 
@@ -203,7 +203,7 @@ impl Cluster {
         );
     }
 
-    /// A master answers: what it says is done must be in its ledger.
+    /// Handles a master's answer. A call that it confirms must be in its ledger.
     pub(super) fn answered(&mut self, host: Host, ask: Ask, answer: &Answer) {
         self.controller_answered(ask, answer);
         if self.operator_answered(host, ask, answer) {
@@ -252,7 +252,7 @@ impl Cluster {
         offers.find_task(framework, &id).map(|found| found.row)
     }
 
-    /// What of a call that is said to be done is not in the ledger of the master that says so.
+    /// The effect of a confirmed call that is missing from the confirming master's ledger.
     fn not_done(&self, host: Host, asked: &Asked) -> Option<String> {
         let offers = &self.masters[host.0].machine.as_ref()?.state().offers;
         let framework = &asked.call.framework;
@@ -287,7 +287,7 @@ impl Cluster {
                 let open = rows.find(|id| said.contains(id))?;
                 Some(format!("inverse offer {open} is answered, but still out"))
             }
-            // A task that was launched after the call was asked may be there without its effect.
+            // A task that was launched after the call arrived may exist without the call's effect.
             Call::Kill { .. }
             | Call::Acknowledge { .. }
             | Call::Decline { .. }

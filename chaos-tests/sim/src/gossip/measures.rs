@@ -1,4 +1,4 @@
-//! What the gossip is measured by: each makes a world of its own and says what it saw.
+//! The measurements of the gossip. Each builds its own world and returns its results.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use super::world::{Sums, World};
 const SECOND: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// From which on members know each other from the start: how many meet is measured apart.
+/// The cluster size from which members know each other from the start. Cold starts are measured
+/// separately.
 const MANY: u32 = 500;
 
 /// A world in which that many members know each other.
@@ -30,21 +31,21 @@ pub fn settled(seed: u64, members: u32, loss_per_mille: u16) -> World {
         world.complete(members as usize)
     });
     assert!(met.is_some(), "{members} members do not meet");
-    // What there is to tell has been told.
+    // Let all pending broadcasts finish.
     world.run(20 * SECOND);
     lose(&mut world, loss_per_mille);
     world
 }
 
-/// Has the network lose so many packets of a thousand from now on.
+/// Sets the packet loss, per mille.
 pub fn lose(world: &mut World, loss_per_mille: u16) {
     world.loss_per_mille = loss_per_mille;
     world.run(10 * SECOND);
     world.wronged.clear();
 }
 
-/// The time from a crash until the last member holds the crashed one for failed; none if that takes
-/// more than a minute.
+/// The time from a crash until the last member considers the victim failed. Returns `None` after a
+/// minute.
 pub fn crash(world: &mut World, victim: u32) -> Option<Duration> {
     world.watched = Some(victim);
     world.seen.clear();
@@ -59,7 +60,7 @@ pub fn crash(world: &mut World, victim: u32) -> Option<Duration> {
     Some(last.since(start))
 }
 
-/// The times of some crashes, each in a world of its own, in order.
+/// The detection times of several crashes, each in its own world, sorted.
 pub fn crashes(members: u32, loss_per_mille: u16, runs: u64) -> Vec<Option<Duration>> {
     let mut times: Vec<_> = (0..runs)
         .map(|seed| {
@@ -74,39 +75,39 @@ pub fn crashes(members: u32, loss_per_mille: u16, runs: u64) -> Vec<Option<Durat
     times
 }
 
-/// What happened to a cluster in which nothing failed.
+/// The statistics of a cluster without failures.
 #[derive(Clone, Copy, Debug)]
 pub struct Quiet {
-    /// Times that a member which was well was declared failed, by any.
+    /// How often any member declared a healthy member failed.
     pub wronged: u64,
-    /// Members that this happened to.
+    /// The number of members that were falsely declared failed.
     pub victims: usize,
-    /// What was counted meanwhile, over all members.
+    /// The counters of the period, summed over all members.
     pub sums: Sums,
     /// How long it ran.
     pub time: Duration,
-    /// Members.
+    /// The number of members.
     pub members: u32,
 }
 
 impl Quiet {
-    /// Bytes per second and member, sent.
+    /// Bytes sent per second and member.
     pub fn bytes(&self) -> f64 {
         self.sums.bytes as f64 / f64::from(self.members) / self.time.as_secs_f64()
     }
 
-    /// Packets per second and member, sent.
+    /// Packets sent per second and member.
     pub fn packets(&self) -> f64 {
         self.sums.packets as f64 / f64::from(self.members) / self.time.as_secs_f64()
     }
 
-    /// Microseconds per second and member in the machine.
+    /// Microseconds spent in the state machine, per second and member.
     pub fn micros(&self) -> f64 {
         self.sums.busy.as_secs_f64() * 1e6 / f64::from(self.members) / self.time.as_secs_f64()
     }
 }
 
-/// Watches a world in which nothing is to fail.
+/// Observes a world in which nothing should fail.
 pub fn quiet(world: &mut World, time: Duration) -> Quiet {
     let before = world.sums();
     world.wronged.clear();
@@ -150,7 +151,7 @@ pub fn join(world: &mut World) -> (Option<Duration>, Option<Duration>) {
     (last.filter(|_| seen).map(|at| at.since(start)), sees_all)
 }
 
-/// How long user events take to reach all members, told one after the other by any, in order.
+/// How long user events take to reach all members, sorted. Random members send them one at a time.
 pub fn events(world: &mut World, count: u32) -> Vec<Option<Duration>> {
     let members = world.running();
     let mut times = Vec::new();
@@ -170,7 +171,7 @@ pub fn events(world: &mut World, count: u32) -> Vec<Option<Duration>> {
     times
 }
 
-/// How long that many members take that start at once until each knows all.
+/// How long members that start simultaneously take until each knows all others.
 pub fn cold_start(seed: u64, members: u32) -> Option<Duration> {
     let mut world = World::new(seed, Profile::Lan);
     world.start(1, Duration::ZERO, None);
@@ -181,7 +182,7 @@ pub fn cold_start(seed: u64, members: u32) -> Option<Duration> {
     })
 }
 
-/// How long two halves take to be whole again after they were apart for some time.
+/// How long two halves take to merge after a partition of the duration `apart`.
 pub fn halves(seed: u64, members: u32, apart: Duration) -> Option<Duration> {
     let mut world = settled(seed, members, 0);
     world.cut(0..members / 2);
@@ -192,8 +193,8 @@ pub fn halves(seed: u64, members: u32, apart: Duration) -> Option<Duration> {
     })
 }
 
-/// Members that others which are well declared failed, while one of a hundred hears nothing or says
-/// nothing.
+/// The false failures that healthy members declare while one member in a hundred cannot receive, or
+/// cannot send.
 pub fn one_way(seed: u64, members: u32, deaf: bool, time: Duration) -> Quiet {
     let mut world = settled(seed, members, 0);
     for _ in 0..(members / 100).max(1) {

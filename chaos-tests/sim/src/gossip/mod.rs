@@ -1,8 +1,8 @@
-//! The gossip alone, many members in one process: the very machine of a member, under a network that
-//! loses datagrams, delays streams and cuts, in virtual time.
+//! Simulates only the gossip, with many members in one process. It runs the real state machine in
+//! virtual time, on a network with lost datagrams, delayed streams and partitions.
 //!
-//! What lives here is that world ([`world`]) and what is measured in it ([`measures`]). What does not:
-//! agents, masters and the ledger, which [`crate::cluster`] has.
+//! [`world`] is the simulation, and [`measures`] has the measurements. Agents, masters and the
+//! ledger are in [`crate::cluster`].
 
 pub mod measures;
 pub mod world;

@@ -1,7 +1,7 @@
-//! Members of one gossip, and the network between them.
+//! The members of one gossip, and the network between them.
 //!
-//! Datagrams are lost one by one. Streams are not: what is lost of them is sent again, which takes as
-//! long as TCP takes, and a sender has one gigabit per second for them.
+//! Datagrams are lost individually. Streams lose nothing: lost segments are retransmitted with
+//! TCP's delays, and each sender has one gigabit per second for its streams.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -21,10 +21,10 @@ use crate::queue::Queue;
 const DATAGRAM_HEAD: u64 = 28;
 /// Bytes of a TCP segment.
 const SEGMENT: usize = 1_400;
-/// TCP's first wait for an answer to a connection, and for one of data.
+/// TCP's initial retransmission timeouts, for a connection attempt and for data.
 const CONNECT_AGAIN: Duration = Duration::from_secs(1);
 const SEND_AGAIN: Duration = Duration::from_millis(200);
-/// After which a stream to nobody is given up.
+/// The timeout of a connection attempt that gets no response.
 const CONNECT_GIVEN_UP: Duration = Duration::from_secs(5);
 /// Nanoseconds per byte on a stream: one gigabit per second.
 const STREAM_BYTE_NANOS: u64 = 8;
@@ -74,14 +74,14 @@ impl Default for Node {
     }
 }
 
-/// What a member saw of the one that is watched.
+/// A status change of the watched member, as one member saw it.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen {
-    /// Who saw it.
+    /// The observer.
     pub by: u32,
-    /// When.
+    /// The time of the observation.
     pub at: Instant,
-    /// As what.
+    /// The observed status.
     pub status: MemberStatus,
 }
 
@@ -91,32 +91,32 @@ pub struct World {
     queue: Queue<Event>,
     nodes: Vec<Node>,
     profile: Profile,
-    /// Datagrams lost of a thousand.
+    /// Lost datagrams, per mille.
     pub loss_per_mille: u16,
     rng: Prng,
     pipes: BTreeMap<(u32, StreamId), (u32, StreamId)>,
     accepted: u64,
-    /// Whose changes of status are noted.
+    /// The member whose status changes are recorded.
     pub watched: Option<u32>,
-    /// What was noted.
+    /// The recorded changes.
     pub seen: Vec<Seen>,
-    /// When members heard user events.
+    /// When members received user events.
     pub heard: Vec<Instant>,
-    /// Members that run, hear and speak, and were declared failed by such a member.
+    /// The healthy members that a healthy member declared failed.
     pub wronged: BTreeMap<u32, u64>,
     busy: Duration,
-    /// When the world began, and was last spoken of, by the clock on the wall.
+    /// The real times at which the world started and last printed its progress.
     wall: [std::time::Instant; 2],
 }
 
-/// How often a world of many says how far it is.
+/// How often a large world prints its progress.
 const SPEAK: Duration = Duration::from_secs(10);
-/// Members from which on a world is one of many.
+/// The number of members from which a world counts as large.
 const MANY: usize = 500;
-/// Members that get to know all others before the next word of how far it is.
+/// The number of members that are preloaded between two progress reports.
 const TOGETHER: usize = 256;
 
-/// Tells some machines of all members, which in a large world is long work for each.
+/// Preloads all members into some state machines. In a large world this is slow for each.
 fn preload(machines: &mut [(u32, Membership)], members: &[Arc<Member>]) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let share = machines.len().div_ceil(threads);
@@ -157,13 +157,13 @@ pub struct Sums {
     pub packets: u64,
     /// Suspicions raised.
     pub suspicions: u64,
-    /// Probes that only a juror saved.
+    /// Probes that succeeded only through suspicion confirmation.
     pub vouched: u64,
-    /// False alarms that members heard of themselves.
+    /// False suspicions that members refuted.
     pub refutations: u64,
-    /// Identities taken anew.
+    /// Renewed identities.
     pub renewals: u64,
-    /// Time that the machines took.
+    /// The time spent in the state machines.
     pub busy: Duration,
 }
 
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// Says how far it is, to whoever waits.
+    /// Prints the progress.
     fn speak(&mut self) {
         if self.nodes.len() < MANY || self.wall[1].elapsed() < SPEAK {
             return;
@@ -201,12 +201,12 @@ impl World {
         );
     }
 
-    /// The time.
+    /// The current virtual time.
     pub fn now(&self) -> Instant {
         self.queue.now()
     }
 
-    /// A number below that one.
+    /// A random number below `below`.
     pub fn draw(&mut self, below: u32) -> u32 {
         self.rng.below(u64::from(below)) as u32
     }
@@ -233,7 +233,7 @@ impl World {
             .iter()
             .map(|one| Arc::new(one.me().clone()))
             .collect();
-        // In the order of the tables, so that nobody has to sort them again.
+        // Sort in table order, so that no member has to sort them again.
         members.sort_unstable_by_key(|member| member.id);
         let mut machines = (first..).zip(machines);
         loop {
@@ -278,21 +278,21 @@ impl World {
         self.step(index, Input::Join { seeds });
     }
 
-    /// Lets a member tell all others something.
+    /// Makes a member broadcast a user event.
     pub fn tell(&mut self, index: u32) {
         let name = EventName::new("deploy").expect("a name");
         let body = EventBody::new(name, Bytes::from_static(b"1.4.2"), false);
         self.step(index, Input::PublishEvent(body.expect("it is short")));
     }
 
-    /// Ends a process without a word.
+    /// Kills a member's process without a leave.
     pub fn crash(&mut self, index: u32) {
         let node = &mut self.nodes[index as usize];
         node.machine = None;
         node.wake = Instant::NEVER;
     }
 
-    /// Puts these members on another side than the rest: nothing passes between.
+    /// Partitions these members from the rest.
     pub fn cut(&mut self, indexes: impl IntoIterator<Item = u32>) {
         for index in indexes {
             self.nodes[index as usize].side = 1;
@@ -308,32 +308,32 @@ impl World {
         }
     }
 
-    /// Nothing reaches that member, while it can speak; or the other way round.
+    /// Drops all packets to a member if `deaf` is set, and otherwise all packets from it.
     pub fn one_way(&mut self, index: u32, deaf: bool) {
         let node = &mut self.nodes[index as usize];
         node.deaf = deaf;
         node.mute = !deaf;
     }
 
-    /// Members that run.
+    /// The number of running members.
     pub fn running(&self) -> usize {
         let machines = self.nodes.iter().filter(|node| node.machine.is_some());
         machines.count()
     }
 
-    /// Whether every running member holds that many for living, itself too.
+    /// Whether every running member considers `count` members alive, including itself.
     pub fn complete(&self, count: usize) -> bool {
         let mut machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
         machines.all(|machine| machine.living() == count)
     }
 
-    /// How many a member holds for living, itself too.
+    /// The number of members that one member considers alive, including itself.
     pub fn living(&self, index: u32) -> usize {
         let machine = self.nodes[index as usize].machine.as_ref();
         machine.map_or(0, Membership::living)
     }
 
-    /// What all members counted together.
+    /// The sums of all members' counters.
     pub fn sums(&self) -> Sums {
         let mut sums = Sums {
             busy: self.busy,
@@ -371,7 +371,7 @@ impl World {
         }
     }
 
-    /// Runs until something holds, looking every so often, at most for that long.
+    /// Runs until a condition holds or a timeout expires, and checks it at an interval.
     pub fn run_till(
         &mut self,
         most: Duration,
@@ -516,7 +516,7 @@ impl World {
         }
     }
 
-    /// How much longer something takes since it is lost and sent again, each time twice as late.
+    /// The delay from retransmitting lost segments. The timeout doubles with each attempt.
     fn resent(&mut self, segments: usize, first: Duration) -> Duration {
         let mut late = Duration::ZERO;
         for _ in 0..segments.min(4) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "acknowledged means durable";
 
 #[derive(Debug, Default)]

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a request is applied once";
 
-/// Each write of a counter adds one, so that the value after the n-th is n if each was applied exactly
-/// once. Each subscription has a stream of its own, so that two frameworks with one stream are one
-/// subscription applied twice; so are two runs of one name, as each order here names another.
+/// Each write increments a counter, so its value after the n-th write is n if each was applied
+/// exactly once. Each subscription has its own stream, so two frameworks with one stream mean that
+/// a subscription was applied twice. The same goes for two runs with one name, because each order
+/// here uses a new name.
 #[derive(Debug)]
 pub(super) struct AppliedOnce;
 

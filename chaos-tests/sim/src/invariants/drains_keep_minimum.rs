@@ -13,7 +13,7 @@ use shoal_master::State;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a drain keeps the minimum healthy";
 
 #[derive(Debug, Default)]

@@ -1,5 +1,5 @@
-//! Source: design section 5: "All replicas at one index have one hash." It also finds entries that
-//! were applied and then lost, as others take their place.
+//! Source: design section 5: "All replicas at one index have one hash." It also detects entries
+//! that were applied and then lost, because other entries replace them.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,12 @@ use shoal_ledger::StateHash;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "replicas' hashes are equal at one index";
 
-/// Indexes that are remembered, behind the highest seen. A replica that is further behind catches up
-/// through them or through a snapshot, whose hash is compared again at the next index.
+/// The number of indexes below the highest one that are remembered. A replica that is further
+/// behind catches up through them or through a snapshot, whose hash is compared again at the next
+/// index.
 const REMEMBERED: u64 = 200_000;
 
 #[derive(Debug, Default)]

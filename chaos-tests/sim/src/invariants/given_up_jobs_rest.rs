@@ -1,5 +1,5 @@
-//! Source: docs/how-to/edge.md: a job that is changed, disabled or removed is so on an agent once that can be reached. A run
-//! that goes on then may end first; no other one begins.
+//! Source: docs/how-to/edge.md: a change, disabling or removal of a job takes effect on an agent
+//! once the agent is reachable. A run in progress may finish, but no other run starts.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use shoal_api::TaskKey;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an agent begins nothing of a job that it gave up";
 
 #[derive(Debug, Default)]

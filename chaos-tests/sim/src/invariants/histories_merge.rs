@@ -1,5 +1,6 @@
-//! Source: docs/how-to/edge.md: what became of each time that an agent took is in the history once, as soon as the agent
-//! has told. So the ledger's history is that of all agents: it has no run twice, none that never was, and at last all.
+//! Source: docs/how-to/edge.md: the outcome of each scheduled time that an agent claimed is in the
+//! history once, as soon as the agent has reported it. So the ledger's history merges those of all
+//! agents. It has no duplicate and no invented run, and eventually has every run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,14 +10,14 @@ use shoal_builtin::Jobs;
 
 use super::{Fact, Firing, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "the history has what agents ran by themselves, each run once";
 
 #[derive(Debug, Default)]
 pub(super) struct HistoriesMerge {
     fired: BTreeSet<Firing>,
     told: BTreeMap<Firing, JobRunId>,
-    /// Such jobs, by the newest ledger: of those that were removed nothing is remembered.
+    /// The local jobs in the newest ledger. The history of removed jobs is not kept.
     jobs: BTreeSet<u64>,
     /// The runs that a wrong clock started before their time.
     early: BTreeSet<Firing>,

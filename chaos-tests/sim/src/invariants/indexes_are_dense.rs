@@ -3,7 +3,7 @@
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "the indexes of shards have no gaps";
 
 #[derive(Debug)]

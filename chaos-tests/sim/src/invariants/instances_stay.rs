@@ -1,5 +1,5 @@
-//! Source: a row of the ledger is accepted once. All tasks of an instance of a service, which are several where that
-//! is a pod, begin on the agent that it was accepted for, and whoever takes its place is another instance.
+//! Source: a row of the ledger is accepted once. All tasks of an instance (a pod has several) start
+//! on the agent that the instance was accepted for. A replacement is a different instance.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use shoal_api::{InstanceId, NodeId};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an instance is on one agent";
 
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use shoal_controllers::limits::{CA_GRACE, GOSSIP_KEY_STAGE};
 use super::{Fact, Invariant};
 use crate::cluster::controllers::records::Keys;
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a key is replaced only after nodes had time to receive its successor";
 
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
-//! Source: design sections 3 and 5: gossip sees a dead machine within seconds, and its lease then ends
-//! within seconds more. Asked in the calm, where nothing else delays it.
+//! Source: design sections 3 and 5: gossip detects a dead machine within seconds, and its lease
+//! expires a few seconds later. This is checked after the faults, when nothing else delays it.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a lost agent is noticed in time";
 
 #[derive(Debug)]

@@ -1,5 +1,5 @@
-//! The promises, one per file, each with its source. A world tells [`Fact`]s; each promise remembers
-//! what it needs and says when it is broken.
+//! The invariants, one per file, each with its source. A world reports [`Fact`]s. Each invariant
+//! keeps the state that it needs, and reports its own violations.
 
 mod acknowledged_is_durable;
 pub(crate) mod addressed_tasks_survive;
@@ -171,21 +171,21 @@ pub use volumes_keep_their_index::NAME as VOLUMES_KEEP_THEIR_INDEX;
 pub use votes_are_kept::NAME as VOTES_ARE_KEPT;
 pub use writes_are_linearizable::NAME as WRITES_ARE_LINEARIZABLE;
 
-/// What tells apart the runs of jobs that agents run by themselves.
+/// Identifies a run of a job that an agent schedules itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Firing {
     /// The job's number.
     pub job: u64,
-    /// Who runs it.
+    /// The agent that runs it.
     pub agent: AgentId,
-    /// For which time.
+    /// Its scheduled time.
     pub due: Timestamp,
-    /// From 0.
+    /// The attempt, starting at 0.
     pub attempt: u32,
 }
 
 impl Firing {
-    /// What an agent runs, if that is such a run.
+    /// The run of an assignment, if it is such a run.
     pub fn of(assignment: &Assignment) -> Option<Firing> {
         let run = assignment.spec.local_run()?;
         Some(Firing {
@@ -196,7 +196,7 @@ impl Firing {
         })
     }
 
-    /// What the history tells of, if that is such a run.
+    /// The run of a history row, if it is such a run.
     pub fn told(id: JobRunId, row: &EndedRow) -> Option<Firing> {
         row.local?.task?;
         Some(Firing {
@@ -223,19 +223,19 @@ impl fmt::Display for Firing {
     }
 }
 
-/// Something that happened in a world and that a promise may be about.
+/// An observation in a world that invariants can check.
 #[derive(Clone, Debug)]
 pub enum Fact<'a> {
-    /// A replica says that it leads.
+    /// A replica claims to be the leader.
     Leads {
-        /// Which.
+        /// The replica.
         replica: RaftId,
-        /// In which term.
+        /// Its term.
         term: Term,
     },
-    /// A replica says to another in which term it is, and perhaps for whom it votes there.
+    /// A replica sends its term, and possibly its vote, to another replica.
     Says {
-        /// Which.
+        /// The sender.
         replica: RaftId,
         /// Its term.
         term: Term,
@@ -244,36 +244,36 @@ pub enum Fact<'a> {
     },
     /// A replica's state at an index.
     Applied {
-        /// Which.
+        /// The replica.
         replica: RaftId,
         /// The last entry applied.
         index: Index,
         /// The hash of its state.
         hash: StateHash,
     },
-    /// A client was told that its write of a counter took effect.
+    /// A client's write of a counter was acknowledged.
     Counted {
-        /// Which counter; each has one writer.
+        /// The counter. Each has one writer.
         key: u64,
-        /// Which of its writes, from 1.
+        /// The number of the write, starting at 1.
         write: u64,
-        /// What the counter was told to be after it.
+        /// The counter's value in the acknowledgement.
         value: u64,
     },
     /// A client asked for a counter and was answered.
     Read {
-        /// Which counter.
+        /// The counter.
         key: u64,
-        /// The last write that was acknowledged before the read was asked.
+        /// The last write that was acknowledged before the read started.
         acknowledged: u64,
         /// The value read.
         value: u64,
     },
-    /// After the faults ended and all had time: a counter as a replica has it.
+    /// A replica's value of a counter, after the faults and the time to converge.
     Settled {
-        /// Which replica.
+        /// The replica.
         replica: RaftId,
-        /// Which counter.
+        /// The counter.
         key: u64,
         /// Its value.
         value: u64,
@@ -296,21 +296,21 @@ pub enum Fact<'a> {
         /// The returned one.
         version: i32,
     },
-    /// After the faults ended and all had time: something is not as it should be.
+    /// Something has not converged in time after the faults.
     Unsettled(String),
-    /// A machine stopped because it found itself in a state that cannot be.
+    /// A state machine panicked on an impossible state.
     Panicked(String),
-    /// In the calm, an agent died and this was not seen of it in time.
+    /// After the faults, an agent's death was not detected in time.
     Unnoticed(String),
-    /// A member that must have answered was declared dead.
+    /// A responsive member was declared dead.
     DeclaredDead(String),
-    /// A framework's stream goes on without word of an offer that is gone.
+    /// A framework's stream stays open without a rescind for an offer that no longer exists.
     Unrescinded(String),
     /// A framework asks for the state of tasks.
     Reconciles {
-        /// Which framework.
+        /// The framework.
         framework: &'a FrameworkId,
-        /// Which tasks.
+        /// The tasks.
         tasks: &'a [ReconcileTask],
     },
     /// A framework asks to kill a task.
@@ -320,7 +320,7 @@ pub enum Fact<'a> {
         /// The task's id.
         task: &'a str,
     },
-    /// A call was answered as done, but the ledger of who answered does not have it.
+    /// A master confirmed a call, but its ledger does not have it.
     NotDone(String),
     /// The masters that Raft has removed. The next [`Fact::Ledger`] may still have their rows.
     MastersRemoved(&'a [RaftId]),
@@ -328,7 +328,7 @@ pub enum Fact<'a> {
     Ledger {
         /// The last entry applied.
         index: Index,
-        /// All of it.
+        /// The ledger's state.
         state: &'a State,
     },
     /// A snapshot of the newest ledger was written.
@@ -349,22 +349,22 @@ pub enum Fact<'a> {
         /// The agents, as they are configured.
         agents: &'a [&'a AgentInfo],
     },
-    /// Offers were used by an accept that was answered as done.
+    /// A confirmed accept used these offers.
     Used {
-        /// Which.
+        /// The offers.
         offers: &'a [OfferId],
     },
     /// A process was started.
     Started {
-        /// On which agent.
+        /// The agent's node.
         node: NodeId,
-        /// For which task.
+        /// The process's task.
         task: &'a TaskKey,
-        /// Whether the task asks to be started again while no master hears of its end.
+        /// Whether the task asks to be restarted while no master learns of its exit.
         restarts: bool,
-        /// What each process there may use, this one included.
+        /// The resources of each process on the agent, including this one.
         held: &'a [&'a Resources],
-        /// What the agent has.
+        /// The agent's total resources.
         total: &'a Resources,
     },
     /// The leader asks to kill a task because of its private address.
@@ -380,7 +380,7 @@ pub enum Fact<'a> {
         /// The service's `snapshots.keep`.
         keep: usize,
     },
-    /// The leader has an agent delete loaded images.
+    /// The leader tells an agent to delete loaded images.
     RetainsImages {
         /// The newest ledger before and after the leader's read.
         states: [&'a State; 2],
@@ -406,86 +406,88 @@ pub enum Fact<'a> {
     OutputRequested(JobRunId, Instant),
     /// The named channel receives a notification.
     Notified(shoal_controllers::notifications::Key, &'a str),
-    /// A process ended.
+    /// A process exited.
     Stopped {
-        /// Of which task.
+        /// The process's task.
         task: &'a TaskKey,
     },
-    /// An agent writes down that it takes a time of a job that it runs by itself.
+    /// An agent persists its claim on a scheduled time of a job that it schedules itself.
     Takes {
-        /// Which, and by which task it has the job.
+        /// The run, and the task through which the agent holds the job.
         run: &'a LocalRun,
-        /// The latest time that the agent may go by.
+        /// The latest time that the agent's clock may legitimately show.
         at: Timestamp,
     },
     /// A process was started for such a time.
     Fired(Firing),
     /// A master is asked to create or edit a job.
     JobWritten(&'a JobWrite),
-    /// Somebody orders that instances of services end.
+    /// An operator orders instances of services to be killed.
     Unwanted {
-        /// Which.
+        /// The instances.
         instances: &'a [InstanceId],
     },
-    /// An agent has on its disk that a task is to end.
+    /// An agent has persisted that a task must be killed.
     Doomed {
-        /// Which.
+        /// The task.
         task: &'a TaskKey,
     },
-    /// After the faults ended: agents run nothing by themselves any more, and have told all of it.
+    /// After the faults, agents have stopped running local jobs and have reported all runs.
     AllTold,
-    /// After that: a job that agents run by themselves was due, and nobody had touched it since it was written.
+    /// After that: a local job that was unchanged since its creation had this scheduled time.
     Due {
         /// The job's number.
         job: u64,
-        /// On which agent.
+        /// The agent.
         agent: AgentId,
-        /// At which time.
+        /// The scheduled time.
         at: Timestamp,
-        /// The agent must have begun it, unless a run of the job went on: nothing was wrong with it.
+        /// Whether the agent was free of faults, and so had to start the run unless another was in
+        /// progress.
         is_sure: bool,
     },
     /// An agent obeyed a command, or opened a session.
     Obeyed {
-        /// Which agent.
+        /// The agent's node.
         node: NodeId,
-        /// Of the command.
+        /// The command's fence.
         fence: Fence,
     },
-    /// An agent's disk was lost, and all that it obeyed with it: the node is a new agent.
+    /// An agent lost its disk, including its fence. The node is a new agent.
     Forgot {
-        /// Which node.
+        /// The node.
         node: NodeId,
     },
     /// A master commands an agent.
     Commanded {
-        /// Which master.
+        /// The master's node.
         master: NodeId,
-        /// Which agent.
+        /// The agent's node.
         node: NodeId,
-        /// Of the command.
+        /// The command's fence.
         fence: Fence,
     },
     /// A master sends an agent the confirmation that the ledger has an update.
     Confirmed {
-        /// Which agent.
+        /// The agent's node.
         node: NodeId,
-        /// Of which task.
+        /// The update's task.
         task: &'a TaskKey,
-        /// All up to this one.
+        /// The confirmation covers all updates up to this sequence number.
         sequence: u64,
-        /// The highest that the newest ledger has; none if the task has no row any more.
+        /// The highest sequence number in the newest ledger. `None` if the task no longer has a
+        /// row.
         recorded: Option<u64>,
     },
     /// An agent sends an update to a master.
     Reported {
-        /// Which agent.
+        /// The agent's node.
         node: NodeId,
-        /// Of which task.
+        /// The update's task.
         task: &'a TaskKey,
-        /// Which update.
+        /// The update's sequence number.
         sequence: u64,
-        /// Whether it is on the agent's disk, as that told the agent.
+        /// Whether the agent's disk has reported it as durable.
         written: bool,
     },
     /// The true state of a site, and what has just happened in it.
@@ -494,28 +496,28 @@ pub enum Fact<'a> {
     Overridden(OverriddenProcess<'a>),
     /// A process of an exclusive service has started, and these tasks of the service have one.
     Exclusive(&'a [&'a shoal_api::task::Assignment]),
-    /// A framework is told a task's state.
+    /// A framework receives a task's status.
     Told {
-        /// Which framework.
+        /// The framework.
         framework: &'a FrameworkId,
-        /// What it is told.
+        /// The status.
         status: &'a TaskStatus,
     },
 }
 
-/// A promise.
+/// A property that must hold in every run.
 pub trait Invariant: std::fmt::Debug {
-    /// What it says.
+    /// The invariant's name in reports.
     fn name(&self) -> &'static str;
 
-    /// Takes note of a fact.
+    /// Processes a fact.
     ///
     /// # Errors
-    /// How the promise is broken.
+    /// A description of the violation.
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String>;
 }
 
-/// All promises, watched together.
+/// A set of invariants that are checked together.
 #[derive(Debug)]
 pub struct Watch {
     invariants: Vec<Box<dyn Invariant>>,
@@ -523,7 +525,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The promises of the quorum and of a ledger.
+    /// The invariants of the quorum and of a ledger.
     pub fn of_replicas() -> Watch {
         Watch {
             invariants: vec![
@@ -581,7 +583,7 @@ impl Watch {
         self
     }
 
-    /// The promises of a whole cluster.
+    /// The invariants of a whole cluster.
     pub fn of_cluster() -> Watch {
         Watch {
             invariants: vec![
@@ -745,7 +747,7 @@ impl Watch {
         }
     }
 
-    /// Tells all of them.
+    /// Passes a fact to all invariants.
     pub fn tell(&mut self, at: Instant, fact: &Fact<'_>) {
         if self.violation.is_some() {
             return;
@@ -762,7 +764,7 @@ impl Watch {
         }
     }
 
-    /// The first that was broken.
+    /// The first violation.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }

@@ -1,8 +1,8 @@
-//! Source: house style: a bug asserts and crashes. What only a bug can make happen stops the run.
+//! Source: house style: a bug asserts and crashes. A state that only a bug can cause fails the run.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "no assertion fails";
 
 #[derive(Debug)]

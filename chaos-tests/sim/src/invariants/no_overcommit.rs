@@ -1,12 +1,12 @@
 //! Source: design section 5: resources stay allocated until the agent confirms the end of their
-//! task, so what really runs on an agent fits into what it has. What is borrowed is there twice, and no
-//! more of it than there is at all.
+//! task, so the running processes of an agent fit into its resources. Revocable resources are
+//! counted separately, and also must not exceed the total.
 
 use shoal_api::{Resources, Terms};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "what runs on an agent fits into it";
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Invariant for NoOvercommit {
         }
         let borrowed = sum.revocable().on_terms(|_| Terms::default());
         let fits = borrowed.is_ok_and(|borrowed| total.contains(&borrowed));
-        // What is reserved, or a volume, is of what the agent was configured with.
+        // Reservations and volumes count against the agent's configured resources.
         if fits && total.contains(&sum.non_revocable().as_configured()) {
             Ok(())
         } else {

@@ -8,10 +8,10 @@ use shoal_api::{Epoch, Fence, Index, NodeId};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "nothing is commanded by a stale session";
 
-/// Ledgers whose sessions are remembered.
+/// The number of ledgers whose sessions are remembered.
 const REMEMBERED: usize = 2_000;
 
 /// An agent's newest session, and the master that holds it if it is open.
@@ -24,8 +24,8 @@ pub(super) struct NoStaleCommand {
 }
 
 impl NoStaleCommand {
-    /// Whether a session was over both before and after an index, as far as ledgers were seen: what
-    /// came and went between two of them is not known.
+    /// Whether a session was closed in the observed ledgers both before and after an index.
+    /// Sessions that opened and closed between two of them are unknown.
     fn is_over(&self, node: NodeId, master: NodeId, fence: Fence) -> bool {
         let before = self.sessions.range(..=fence.index).next_back();
         let after = self.sessions.range(fence.index..).next();

@@ -1,7 +1,7 @@
-//! Source: issue and design section 5: launching is idempotent, "a lost message costs a retry, never
-//! a task"; a task (framework, id, launch index) is started once, on whichever side of a partition,
-//! and no id of a framework runs in two places at one time. Who asks for it is started again by its agent, but
-//! never beside itself.
+//! Source: issue and design section 5: launching is idempotent, "a lost message costs a retry,
+//! never a task". A task (framework, id, launch index) is started once, on either side of a
+//! partition, and no task id of a framework runs in two places at once. An agent restarts a task
+//! that asks for it, but never while it still runs.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use shoal_api::{FrameworkId, LaunchIndex, NodeId, TaskId};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "no task twice";
 
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
-//! Source: docs/how-to/edge.md: the times of jobs that agents run by themselves are those of the agent's own clock, or
-//! those of other members while it distrusts that clock.
+//! Source: docs/how-to/edge.md: an agent schedules local jobs by its own clock, or by the clocks of
+//! other members while it distrusts its own.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an agent takes no time of a job before it has come";
 
 #[derive(Debug)]

@@ -1,12 +1,12 @@
 //! Source: design section 5: "per agent, free + offered + allocated + delegated = total, never
-//! negative". Counted anew from rows, beside the ledger's own check.
+//! negative". This is recomputed from the rows, in addition to the ledger's own check.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "free, offered and allocated are the total of each agent";
 
-/// The ledger's own check looks at everything, at every so many indexes.
+/// The number of indexes between two runs of the ledger's own full check.
 const CHECK_EVERY: u64 = 64;
 
 #[derive(Debug)]

@@ -1,5 +1,5 @@
-//! Source: design section 5: "a resource unit is in at most one live offer". An offer that was used
-//! is gone for ever, whoever leads: else its units could be in two.
+//! Source: design section 5: "a resource unit is in at most one live offer". A used offer never
+//! returns under any leader, because its units could then be in two offers.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use shoal_api::{OfferId, Resources};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "no resource is in two live offers";
 
 /// Used offers that are remembered; the oldest ids are forgotten.

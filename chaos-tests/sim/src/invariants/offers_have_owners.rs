@@ -1,9 +1,9 @@
-//! Source: design section 5 and the ledger's own list: an offer is of a connected agent to a connected
-//! framework. Asked at every index, while the ledger's own check comes seldom.
+//! Source: design section 5 and the ledger's own list: every offer is from a connected agent to a
+//! connected framework. This is checked at every index, while the ledger's own check runs rarely.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an offer is of a connected agent to a connected framework";
 
 #[derive(Debug)]

@@ -1,5 +1,5 @@
-//! Source: design section 5: "a task has exactly one terminal state". Neither the ledger nor what
-//! frameworks are told for certain (with an update to acknowledge) ever names another.
+//! Source: design section 5: "a task has exactly one terminal state". Neither the ledger nor a
+//! reliable update to a framework (one that needs an acknowledgement) ever shows a second one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use shoal_api::{FrameworkId, Index, TaskKey, TaskState};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "every task has one terminal state";
 
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use shoal_api::{RaftId, Term};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "one leader per term";
 
 #[derive(Debug, Default)]

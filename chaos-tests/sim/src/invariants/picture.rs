@@ -5,7 +5,7 @@ use std::time::Duration;
 use shoal_api::task::Assignment;
 use shoal_api::{Instant, NodeId, ServiceId, TaskKey, Timestamp};
 
-/// How long the news of a change may take to reach a neighbour: two notes and a health check.
+/// How long a change may take to reach a neighbour: two notes and a health check.
 pub(super) const NOTE_LAG: Duration = Duration::from_secs(13);
 
 /// One site. Members are identified by their position in `members`.
@@ -27,7 +27,7 @@ pub struct SitePicture {
     pub connected: Instant,
     /// Whether a member's clock is wrong at any time of the run.
     pub has_wrong_clocks: bool,
-    /// Its lasting faults, and the means against them.
+    /// Its lasting faults, and its ability to heal from them.
     pub healing: HealingPicture,
 }
 
@@ -127,7 +127,7 @@ impl SitePicture {
         self.members.len().div_ceil(2)
     }
 
-    /// The service of a task. The main container stands for a pod.
+    /// The service of a task. A pod is represented by its main container.
     pub(super) fn service_of(&self, task: &Assignment) -> Option<&ServicePicture> {
         let own = task.spec.site_task().filter(|_| !task.is_sidecar())?;
         self.services.iter().find(|one| one.id == own.service)

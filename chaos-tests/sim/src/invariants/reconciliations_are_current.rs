@@ -1,5 +1,6 @@
-//! Source: facts 5.1: a reconciliation answers with the latest state. It is answered after the ledger was
-//! certain, so a task that was there when it was asked, and is there still, is not called gone.
+//! Source: facts 5.1: a reconciliation returns the latest state. It is answered from a ledger that
+//! is known to be current, so a task that existed at the request and still exists is never reported
+//! as gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,16 +10,16 @@ use shoal_offers::TaskRef;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a reconciliation is answered from the newest ledger";
 
 type Name = (FrameworkId, Arc<str>);
 
 #[derive(Debug, Default)]
 pub(super) struct ReconciliationsAreCurrent {
-    /// Since when the ledger has a task.
+    /// The index since which the ledger has each task.
     since: BTreeMap<Name, Index>,
-    /// The ledger's index when it was first asked about.
+    /// The ledger's index when each task was first reconciled.
     asked: BTreeMap<Name, Index>,
     newest: Index,
 }
@@ -31,7 +32,7 @@ impl Invariant for ReconciliationsAreCurrent {
     fn see(&mut self, fact: &Fact<'_>) -> Result<(), String> {
         if let Fact::Ledger { index, state } = fact {
             let before = std::mem::take(&mut self.since);
-            // A task may well be gone although it has a row, when its agent lost its disk.
+            // A task can be gone although it has a row, if its agent lost its disk.
             let there = |task: &TaskRef<'_>| task.row.reported != TaskState::Gone;
             for task in state.offers.tasks().filter(there) {
                 let name = (

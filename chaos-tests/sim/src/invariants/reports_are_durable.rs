@@ -1,9 +1,9 @@
-//! Source: design section 8: an agent writes each update down, and sends it only then; else what it said
-//! before a crash may differ from what it says after it.
+//! Source: design section 8: an agent persists each update before it sends it. Otherwise its
+//! reports before and after a crash could differ.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an agent reports only what is on its disk";
 
 #[derive(Debug)]

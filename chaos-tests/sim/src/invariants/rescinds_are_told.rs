@@ -1,9 +1,9 @@
-//! Source: facts 3.4 and design section 4: whoever holds an offer is told when it is taken back; the master
-//! that holds the stream says so before anything else that follows.
+//! Source: facts 3.4 and design section 4: a framework is notified when its offer is rescinded. The
+//! master that holds the stream sends that before any later event.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a framework is told of each offer that is taken back";
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use shoal_master::site_settings;
 use super::{Fact, Invariant};
 use crate::cluster::controllers::records::{ROLLOUTS, command, deployed};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a site gets a version only in a committed wave that the policy allows";
 
 #[derive(Debug, Default)]

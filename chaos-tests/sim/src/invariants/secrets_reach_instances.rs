@@ -8,7 +8,7 @@ use shoal_controllers::restarts::Pending;
 use super::{Fact, Invariant};
 use crate::cluster::controllers::records::{Keys, WEB, web};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a new version of a secret replaces every running instance";
 
 #[derive(Debug, Default)]

@@ -1,11 +1,11 @@
-//! Source: design section 5: a removed framework's tasks are killed; what it left behind is in the
-//! ledger until its agent confirms the end, and nothing else is without a framework.
+//! Source: design section 5: a removed framework's tasks are killed. They stay in the ledger until
+//! their agent confirms their end. No other task lacks a framework.
 
 use shoal_offers::Standing;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a task has a framework or is being killed";
 
 #[derive(Debug)]

@@ -1,9 +1,9 @@
-//! Source: SWIM: a suspect that hears of it refutes, and is not declared dead. Asked only while no fault
-//! is at work and none was a moment ago.
+//! Source: SWIM: a suspect that learns of the suspicion refutes it, and is not declared dead. This
+//! is checked only while no fault is active or has just ended.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "nobody who answers is declared dead";
 
 #[derive(Debug)]

@@ -1,5 +1,6 @@
-//! Source: docs/reference/scheduling.md: what became of each time of a job is in the history, with the reason. An agent that was in
-//! order began what was due, or a run before it had not ended.
+//! Source: docs/reference/scheduling.md: the history has the outcome of each scheduled time of a
+//! job, with the reason. An agent without faults started every due run, unless an earlier run was
+//! still in progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,15 +11,15 @@ use shoal_builtin::jobs::{EndedRow, Fate};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "the history has each time of a job once, with a true reason";
 
-/// How late an agent may hear that a process has ended.
+/// How late an agent may learn that a process has exited.
 const HEARD: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct TimesAreTold {
-    /// All that ever was in the history of jobs that agents run by themselves.
+    /// Every row that was ever in the history of local jobs.
     rows: BTreeMap<JobRunId, EndedRow>,
 }
 
@@ -26,13 +27,13 @@ fn ran(row: &EndedRow) -> bool {
     row.local.is_some_and(|local| local.task.is_some())
 }
 
-/// Whether it is the first word about a time, which may be one of many.
+/// Whether a row is the first record of a scheduled time. One row may cover many times.
 fn is_of(row: &EndedRow, at: Timestamp) -> bool {
     let last = row.more.map_or(row.due, |(_, last)| last);
     row.attempt == 0 && (row.due..=last).contains(&at)
 }
 
-/// Whether a run was in the way of a time.
+/// Whether a run blocked a scheduled time.
 fn holds_up(run: &EndedRow, at: Timestamp) -> bool {
     let ended = run.ended.as_nanos() + HEARD.as_nanos() as i64;
     ran(run) && run.due < at && at.as_nanos() <= ended

@@ -1,11 +1,11 @@
-//! Source: docs/reference/scheduling.md: each time of a job is taken once. Where agents take the times by themselves, that holds
-//! for each agent, through its crashes and whatever is done to its clock.
+//! Source: docs/reference/scheduling.md: each scheduled time of a job is claimed once. For local
+//! jobs that holds for each agent, across its crashes and any change to its clock.
 
 use std::collections::BTreeSet;
 
 use super::{Fact, Firing, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an agent runs a job once for each time";
 
 #[derive(Debug, Default)]

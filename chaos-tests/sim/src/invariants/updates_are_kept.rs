@@ -1,9 +1,10 @@
-//! Source: design section 4: `TaskStatus` goes into the ledger "(now durable: agent may forget)", not
-//! before. With convergence this means that updates are told until they are acknowledged.
+//! Source: design section 4: `TaskStatus` goes into the ledger "(now durable: agent may forget)",
+//! not before. Together with convergence, this means that updates are resent until they are
+//! acknowledged.
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "an agent forgets an update only when the ledger has it";
 
 #[derive(Debug)]

@@ -1,8 +1,9 @@
-//! Source: Marathon's upgrade strategy, as docs/how-to/updates.md has it: while the instances of a service are replaced, at
-//! least so many serve and at most so many are there. And who needs another service is deployed after that one.
+//! Source: Marathon's upgrade strategy, as described in docs/how-to/updates.md. During an update, a
+//! service keeps its minimum of healthy instances and stays within its maximum. A service is
+//! deployed after its dependencies.
 //!
-//! Each ledger is held against the one before it. Where a service was changed in between, both bounds may be others, and
-//! nothing is said; so it is where somebody ordered an end.
+//! Each ledger is compared with the previous one. The bounds are not checked if the service was
+//! changed in between, because they may differ, or if an operator ordered a kill.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +14,13 @@ use shoal_builtin::services::{ActionKind, Fate, Goal, InstanceRow, Pace, Service
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "updates keep their bounds and their order";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct UpdatesAreOrderly {
     last: Option<(Index, Services)>,
-    /// Instances that somebody wants to end.
+    /// The instances that an operator has killed.
     unwanted: BTreeSet<InstanceId>,
     /// The services that were changed during the hold after a restore. Such a change takes effect when the hold ends.
     deferred: BTreeSet<u64>,
@@ -31,7 +32,7 @@ impl UpdatesAreOrderly {
     fn look(&mut self, index: Index, time: Instant, services: &Services) -> Result<(), String> {
         in_order(services)?;
         let last = self.last.replace((index, services.clone()));
-        // What came and went between two ledgers is not known.
+        // The changes between two non-consecutive ledgers are unknown.
         let Some((_, before)) = last.filter(|(last, _)| last.0 + 1 == index.0) else {
             return Ok(());
         };
@@ -57,7 +58,7 @@ impl UpdatesAreOrderly {
         Ok(())
     }
 
-    /// Whoever serves is told to end only if enough others do.
+    /// Checks that a healthy instance is killed only if enough others are healthy.
     fn enough_serve(
         &self,
         service: &ServiceId,
@@ -123,7 +124,7 @@ fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool 
             && (goal.spec.kind == ServiceKind::Everywhere || goal.spec.has_dense_indexes()))
 }
 
-/// Whether a service is kept at the same, and made no room for another one.
+/// Whether a service has the same goal, and was not preempted.
 fn is_unchanged(old: &ServiceRow, new: &ServiceRow) -> bool {
     let kept = |goal: &Goal| (goal.configured, goal.instances, goal.pace);
     kept(&old.goal) == kept(&new.goal) && old.goal.spec == new.goal.spec && old.gave == new.gave
@@ -138,7 +139,8 @@ fn stays(instance: &InstanceRow) -> bool {
     placed.is_some_and(|placed| placed.fate == Fate::Stays)
 }
 
-/// Whether an instance counts as one that serves, told to end or not: a new one has to have done so for a while.
+/// Whether an instance counts as healthy, even if it is being killed. A new one must have been
+/// healthy for a while.
 fn serves(instance: &InstanceRow, goal: &Goal, time: Instant) -> bool {
     let Some(placed) = instance.placed() else {
         return false;
@@ -153,8 +155,8 @@ fn serves(instance: &InstanceRow, goal: &Goal, time: Instant) -> bool {
         && (instance.configured != goal.configured || is_proved)
 }
 
-/// While instances are replaced, one is begun only where there is room for it. Those that were out of reach come back
-/// unasked.
+/// Checks that an update starts an instance only within the maximum. Unreachable instances can
+/// return at any time, which does not count.
 fn not_too_many(
     service: &ServiceId,
     most: u32,
@@ -177,7 +179,7 @@ fn not_too_many(
     }
 }
 
-/// What comes in a later step of a deployment has not begun.
+/// Checks that the later steps of a deployment have not started.
 fn in_order(services: &Services) -> Result<(), String> {
     for (id, deployment) in services.deployments.all().filter(|(_, row)| row.runs()) {
         let next = deployment.current as usize + 1;
@@ -234,7 +236,7 @@ mod tests {
     use super::*;
     use crate::cluster::steady_service;
 
-    /// Two instances that serve, both of which have to.
+    /// Two healthy instances, both of which are required.
     fn serving(now: Moment) -> (Services, Vec<InstanceId>) {
         let (mut services, mut out) = (Services::default(), Vec::new());
         let service = ServiceId::new("/web").unwrap();

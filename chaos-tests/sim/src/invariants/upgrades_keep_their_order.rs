@@ -8,7 +8,7 @@ use shoal_controllers::upgrades::record::{NodeRecord, Turn, Upgrade};
 use super::{Fact, Invariant};
 use crate::cluster::controllers::upgrades::Groups;
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str =
     "an upgrade restarts masters singly, then canaries, then waves, one box of a site at a time";
 

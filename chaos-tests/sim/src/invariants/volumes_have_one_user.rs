@@ -1,11 +1,11 @@
-//! Source: Mesos, persistent volumes: what is not shared is used by one task at a time, so that an instance finds what
-//! the last one left, and nobody writes there meanwhile.
+//! Source: Mesos, persistent volumes: a volume that is not shared is used by one task at a time. So
+//! an instance finds its predecessor's data, and no other task writes to it meanwhile.
 
 use std::collections::BTreeSet;
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a volume has one user";
 
 #[derive(Debug)]

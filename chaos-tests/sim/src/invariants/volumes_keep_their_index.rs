@@ -17,7 +17,7 @@ pub const NAME: &str = "volumes are never swapped";
 
 #[derive(Debug, Default)]
 pub(super) struct VolumesKeepTheirIndex {
-    /// The index that first used each home.
+    /// The index that first used each set of volumes.
     owners: BTreeMap<InstanceId, u32>,
 }
 

@@ -1,5 +1,5 @@
-//! Source: Raft, persistent state: a replica's term and its vote are on disk before it answers, so that
-//! what it says of them never goes back, whatever becomes of its process.
+//! Source: Raft, persistent state: a replica persists its term and its vote before it answers. So
+//! the values that it sends never regress, even across crashes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use shoal_api::{RaftId, Term};
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "a replica keeps its term and its vote";
 
 #[derive(Debug, Default)]

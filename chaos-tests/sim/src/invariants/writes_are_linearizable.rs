@@ -2,7 +2,7 @@
 
 use super::{Fact, Invariant};
 
-/// What it says.
+/// The invariant's name in reports.
 pub const NAME: &str = "the store's writes are linearizable";
 
 #[derive(Debug)]

@@ -1,4 +1,5 @@
-//! The judge: gives each time of a job a run of its own that began within the time's window.
+//! The checker, which matches each scheduled time of a job to a distinct run that started within
+//! its window.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -14,11 +15,11 @@ const SECOND: i64 = 1_000_000_000;
 pub struct Asked {
     /// Its name, which is a number.
     pub name: u64,
-    /// Its first time.
+    /// Its first scheduled time.
     pub start: Timestamp,
-    /// From one time to the next.
+    /// The interval between scheduled times.
     pub interval: Duration,
-    /// How many times it has.
+    /// The number of scheduled times.
     pub count: u32,
     /// How late a run may begin.
     pub epsilon: Duration,
@@ -26,20 +27,20 @@ pub struct Asked {
     pub duration: Duration,
 }
 
-/// A run, as it left its trace.
+/// An observed run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ran {
     /// When it began.
     pub start: Timestamp,
-    /// Of which job.
+    /// Its job.
     pub job: u64,
-    /// When it was done; absent if it died before.
+    /// When it finished. `None` if it died first.
     pub end: Option<Timestamp>,
 }
 
 impl Ran {
-    /// Reads the file that a run of the original's command leaves: the job, when it began, when it ended. A file
-    /// without a job or a beginning tells of nothing.
+    /// Parses the file that the original test's command writes: the job, the start and the end.
+    /// Returns `None` if the job or the start is missing.
     pub fn parse(text: &str) -> Option<Ran> {
         let mut lines = text.lines();
         // GNU's date writes `2026-01-31T10:20:30,123456789+00:00`, with a dot in some versions.
@@ -56,7 +57,7 @@ impl Ran {
     }
 }
 
-/// When a run for one time may begin, in whole seconds and both ends included.
+/// The window in which the run for a scheduled time may start, in whole seconds, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Window {
     /// The last second.
@@ -72,21 +73,21 @@ impl fmt::Display for Window {
     }
 }
 
-/// What became of one job: the four verdicts.
+/// The outcome of one job, in four categories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
-    /// Times that had their run.
+    /// The scheduled times that had a run.
     pub kept: Vec<(Window, Ran)>,
-    /// Times that had none.
+    /// The scheduled times that had none.
     pub missed: Vec<Window>,
-    /// Runs that no time asked for.
+    /// The runs that match no scheduled time.
     pub extra: Vec<Ran>,
-    /// Runs that did not come to their end; they count for nothing.
+    /// The runs that did not finish. They are not counted.
     pub incomplete: Vec<Ran>,
 }
 
 impl Judgement {
-    /// Whether each time had its run; more runs than that are no fault of the original's.
+    /// Whether each scheduled time had a run. As in the original test, extra runs are allowed.
     pub fn is_valid(&self) -> bool {
         self.missed.is_empty()
     }
@@ -102,8 +103,9 @@ fn nanos(duration: Duration) -> i64 {
 }
 
 impl Asked {
-    /// The windows of the times until the runs are read at `read`: those that must have had a run by then, and those
-    /// whose run need not be over. `forgiveness` is how much later than the job allows a run may begin.
+    /// The windows of the scheduled times until the runs are collected at `read`. The first list
+    /// must have had a run by then, and the runs of the second may be unfinished. `forgiveness` is
+    /// the tolerated delay beyond the job's own limit.
     pub fn windows(&self, forgiveness: Duration, read: Timestamp) -> (Vec<Window>, Vec<Window>) {
         let finish = read.as_nanos() - nanos(self.epsilon) - nanos(self.duration);
         let late = nanos(self.epsilon) + nanos(forgiveness);
@@ -120,8 +122,8 @@ impl Asked {
     }
 }
 
-/// Judges one job by all runs that left a trace, those of other jobs among them. A run whose time need not be over is
-/// neither asked for nor too many.
+/// Judges one job against all observed runs, which include those of other jobs. A run that may
+/// still be unfinished is neither required nor extra.
 pub fn judge(job: &Asked, runs: &[Ran], forgiveness: Duration, read: Timestamp) -> Judgement {
     let own = runs.iter().filter(|run| run.job == job.name).copied();
     let (complete, incomplete): (Vec<Ran>, Vec<Ran>) = own.partition(|run| run.end.is_some());
@@ -135,7 +137,8 @@ pub fn judge(job: &Asked, runs: &[Ran], forgiveness: Duration, read: Timestamp) 
     }
 }
 
-/// Gives each run to the open window that closes first, which finds an assignment wherever there is one.
+/// Assigns each run to the open window that closes first. This finds a complete assignment whenever
+/// one exists.
 fn assign(windows: Vec<Window>, mut runs: Vec<Ran>) -> Judgement {
     let mut verdict = Judgement::default();
     runs.sort_unstable();

@@ -1,9 +1,11 @@
-//! What Jepsen asked of Chronos: jobs are added while the network breaks, and each of their times must have had its run.
+//! Jepsen's Chronos test: jobs are added during network faults, and each of their scheduled times
+//! must have a run.
 //!
-//! What lives here is the question ([`Terms`], drawn from a seed) and the judge ([`judge`]), for simulated clusters
-//! ([`Times`](crate::cluster::times)) and for real ones alike. What deliberately does not: any cluster.
+//! This module has the test's parameters ([`Terms`], drawn from a seed) and its checker
+//! ([`judge`]). It contains no cluster, and serves both simulated ones
+//! ([`Times`](crate::cluster::times)) and real ones.
 //!
-//! Source: Jepsen's test of Chronos, August 2015, read in its code.
+//! Source: the code of Jepsen's Chronos test, August 2015.
 
 mod judge;
 mod terms;

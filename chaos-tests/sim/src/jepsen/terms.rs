@@ -1,4 +1,4 @@
-//! The terms of a trial: which jobs are added, what breaks meanwhile, and how strictly it is judged.
+//! The parameters of a trial: its jobs, its faults, and how strictly it is judged.
 
 use std::time::Duration;
 
@@ -6,49 +6,49 @@ use shoal_api::{Prng, Timestamp};
 
 use super::Asked;
 
-/// What breaks.
+/// The kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nemesis {
-    /// Nothing.
+    /// No faults.
     Nothing,
-    /// Two machines of five do not hear the others. The original's.
+    /// Two of the five machines are partitioned from the others, as in the original test.
     Halves,
     /// The leader is killed every 20 s and is back a second later.
     Killed,
     /// The leader is killed at the very moment at which a job is due, and is back a second later.
     Due,
-    /// The leader does not run for a while, every 40 s, and does not know it.
+    /// The leader is suspended for a while every 40 s, without noticing.
     Paused,
-    /// The leader is cut off from everybody, every 60 s.
+    /// The leader is partitioned from all other machines every 60 s.
     Alone,
-    /// A machine is not heard by another one, but hears it, every 30 s.
+    /// A one-way partition between two machines, every 30 s.
     Deaf,
-    /// Two and two machines hear each other only through the fifth.
+    /// Two pairs of machines reach each other only through the fifth.
     Bridge,
-    /// Each machine hears its two neighbours only.
+    /// Each machine reaches only its two neighbours.
     Ring,
 }
 
-/// The terms of a trial.
+/// The parameters of a trial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// By which they are asked for.
+    /// Their name on the command line.
     pub name: &'static str,
-    /// What breaks.
+    /// The kind of fault.
     pub nemesis: Nemesis,
-    /// How much later than the job allows a run may begin.
+    /// The tolerated start delay beyond the job's own limit.
     pub forgiveness: Duration,
     /// Whether jobs are due every few seconds, as in issue 508 of Chronos.
     pub often: bool,
-    /// Whether a run that no time asked for breaks the promise, too.
+    /// Whether an extra run is also a violation.
     pub exact: bool,
     /// For how long jobs are added.
     pub adds: Duration,
-    /// When what breaks does so first, and when it is over.
+    /// When the faults begin, and when they end.
     pub strikes: (Duration, Duration),
-    /// From the last addition until the runs are read.
+    /// The time from the last addition until the runs are collected.
     pub rest: Duration,
-    /// Between two additions of one client: so long, and up to so much longer.
+    /// The pause between two additions of one client: the minimum, and the maximum random addition.
     pub pace: (Duration, Duration),
 }
 
@@ -60,7 +60,7 @@ const fn seconds(count: u64) -> Duration {
 pub const CLIENTS: u64 = 5;
 
 impl Terms {
-    /// Those of the original, to the second.
+    /// The parameters of the original test, to the second.
     pub const ORIGINAL: Terms = Terms {
         name: "original",
         nemesis: Nemesis::Halves,
@@ -83,7 +83,7 @@ impl Terms {
         ..Terms::ORIGINAL
     };
 
-    /// All of them.
+    /// All named parameter sets.
     pub const ALL: [Terms; 11] = [
         Terms::ORIGINAL,
         Terms::SHORT,
@@ -107,7 +107,7 @@ impl Terms {
         Terms::against("ring", Nemesis::Ring),
     ];
 
-    /// Nothing is forgiven: no second too late, no run too many.
+    /// Strict parameters: no late run and no extra run is tolerated.
     const fn strict() -> Terms {
         Terms {
             forgiveness: Duration::ZERO,
@@ -140,7 +140,7 @@ impl Terms {
         };
         let interval = match self.often {
             true => from(rng, 2, 4),
-            // A run ends before the next window opens: Chronos lets no runs overlap.
+            // A run ends before the next window opens, because Chronos does not let runs overlap.
             false => 1 + duration + epsilon + 5 + from(rng, 0, 30),
         };
         let millis = now.as_nanos().div_euclid(1_000_000) + 10_000;
@@ -162,7 +162,7 @@ impl Terms {
 }
 
 impl Asked {
-    /// The job as the original posts it, to the letter but for its command.
+    /// The job exactly as the original test posts it, except for its command.
     pub fn posted(&self, command: &str) -> serde_json::Value {
         let (count, start, every) = (self.count, self.start, self.interval.as_secs());
         serde_json::json!({

@@ -1,4 +1,5 @@
-//! A client of the trivial module: one write or read at a time, tried until it is answered.
+//! A client of the trivial module. It sends one write or read at a time, and retries until it is
+//! answered.
 
 use std::time::Duration;
 
@@ -6,35 +7,35 @@ use bytes::Bytes;
 use shoal_api::{Generation, Instant, NodeId, Prng, RequestId, Timestamp};
 use shoal_ledger::{Command, Entry, Header, ModuleNumber};
 
-/// What a client asks.
+/// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Question {
-    /// Add one.
+    /// Increment the client's counter.
     Write(Bytes),
-    /// How much is that counter?
+    /// Read a counter.
     Read(u64),
 }
 
-/// What it is told.
+/// The response to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The counter's value.
     Value(u64),
-    /// Ask that one, or any.
+    /// Retry at this replica, or at any.
     Elsewhere(Option<usize>),
 }
 
 /// How long a client waits before it asks another replica.
 pub const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One client; its counter has its own number.
+/// One client. Its counter has the same number as the client.
 #[derive(Debug)]
 pub struct Client {
     /// Its number, and its counter's.
     pub key: u64,
-    /// Whom it asks.
+    /// The replica that it sends to.
     pub target: usize,
-    /// Tells answers to earlier attempts apart.
+    /// Distinguishes the answers to earlier attempts.
     pub attempt: u64,
     /// Since when it waits for this question's answer.
     pub since: Option<Instant>,
@@ -42,7 +43,8 @@ pub struct Client {
     pub acknowledged: u64,
     /// Reads that were answered.
     pub reads: u64,
-    /// The counter that is being read, and its writes that were acknowledged before that was asked.
+    /// The counter that is being read, and the number of its writes that were acknowledged before
+    /// the read.
     reading: Option<(u64, u64)>,
     rng: Prng,
     replicas: usize,
@@ -64,13 +66,13 @@ impl Client {
         }
     }
 
-    /// The client whose request that is.
+    /// The client that sent a request.
     pub fn of_request(request: RequestId) -> u64 {
         request.node.0 as u64 - 1
     }
 
-    /// Begins the next question, or asks the same again. A read may be of any counter, and asks any
-    /// replica; `acknowledged` are the writes of each counter that were acknowledged so far.
+    /// Starts the next request, or repeats the current one. A read may be of any counter, at any
+    /// replica. `acknowledged` has the number of acknowledged writes of each counter.
     pub fn ask(&mut self, now: Instant, acknowledged: &[u64]) -> Question {
         if self.since.is_none() {
             self.since = Some(now);
@@ -119,8 +121,8 @@ impl Client {
         self.target = hint.unwrap_or_else(|| self.rng.below(self.replicas as u64) as usize);
     }
 
-    /// The answer is there. Returns what was read, if it was a read, with what had been acknowledged
-    /// when it was asked, and how long to think before the next.
+    /// Completes the current request. For a read, it returns the counter and its writes that were
+    /// acknowledged before the read. It also returns the pause before the next request.
     pub fn answered(&mut self) -> (Option<(u64, u64)>, Duration) {
         self.since = None;
         if self.reading.is_some() {

@@ -1,5 +1,5 @@
-//! The quorum under a ledger of one trivial module: three replicas, their disks, and clients that
-//! count. The smallest world in which everything about consensus can go wrong.
+//! The quorum with a ledger of one trivial module: three replicas, their disks, and clients that
+//! increment counters. It is the smallest world that exercises all of consensus.
 
 mod client;
 mod node;
@@ -30,14 +30,14 @@ use node::Node;
 const REPLICAS: usize = 3;
 /// Clients in this world.
 const CLIENTS: u64 = 4;
-/// How often clients and the operator look around.
+/// The polling interval of the clients and the operator.
 const LOOK: Duration = Duration::from_millis(250);
-/// After the faults, how long the clients go on.
+/// How long the clients keep running after the faults.
 const CALM: Duration = Duration::from_secs(30);
 /// After that, how long everything may take to settle.
 const SETTLE: Duration = Duration::from_secs(20);
 
-/// What travels.
+/// A message between hosts.
 #[derive(Clone, Debug)]
 enum Packet {
     Raft(Bytes),
@@ -53,7 +53,7 @@ enum Packet {
     },
 }
 
-/// What happens.
+/// An event in the simulation's queue.
 #[derive(Debug)]
 enum Event {
     Carried(Carried<Packet>),
@@ -83,13 +83,13 @@ pub struct Replicas {
     rng: Prng,
     quiet: bool,
     aimed: Aimed,
-    /// Voter ids whose disks are gone and which still stand in the membership.
+    /// The voter ids that are still in the membership although their disks are lost.
     lost: Vec<RaftId>,
     seed: u64,
 }
 
 impl Replicas {
-    /// A founded cluster and a plan of faults for so long.
+    /// A bootstrapped cluster, with faults for the duration `faulty`.
     pub fn new(seed: u64, faulty: Duration, bug: Option<Bug>) -> Replicas {
         let rng = Prng::new(seed).child("replicas");
         let hosts = REPLICAS + 1;
@@ -157,7 +157,7 @@ impl Replicas {
         Host(REPLICAS)
     }
 
-    /// Runs the faults, then the calm, then asks whether all is well.
+    /// Runs the faults and a period without them, and then checks convergence.
     pub fn run(mut self, faulty: Duration) -> Report {
         if let Err(why) = unwound(|| self.live(faulty)) {
             self.tell(&Fact::Panicked(why));
@@ -208,7 +208,7 @@ impl Replicas {
         self.watch.tell(self.queue.now(), fact);
     }
 
-    /// The host whose process an event needs; it waits while that one is paused.
+    /// The host whose process handles an event. The event waits while that host is paused.
     fn runner(&self, event: &Event) -> Option<Host> {
         match event {
             Event::Carried(Carried::Datagram { to, .. }) => Some(*to),
@@ -269,7 +269,7 @@ impl Replicas {
         }
     }
 
-    /// Puts what the network said into the queue.
+    /// Queues the network's events.
     fn carry(&mut self, out: Out<Packet>) {
         for (at, carried) in out {
             self.queue.push(at, Event::Carried(carried));
@@ -341,7 +341,7 @@ impl Replicas {
         }
     }
 
-    /// One end of a stream learns that it is gone; the diller of the pair tries again.
+    /// Notifies one end that a stream has closed. The dialler of the pair reconnects.
     fn lost_stream(&mut self, stream: StreamNumber, side: Side) {
         let ends = (
             self.network.end(stream, side),
@@ -385,7 +385,7 @@ impl Replicas {
         self.nodes[to.0].links[from.0] = Some((stream, Side::Listener));
     }
 
-    /// A client looks around, unless it has asked again since.
+    /// Handles a client's timeout, unless it has sent another attempt since.
     fn look(&mut self, number: u64, attempt: u64) {
         let client = &mut self.clients[number as usize];
         if client.attempt != attempt {
@@ -399,7 +399,7 @@ impl Replicas {
         self.ask(number, Duration::ZERO);
     }
 
-    /// A client asks its target after a wait, and looks around when that takes too long.
+    /// Sends a client's request after a wait, and schedules its timeout.
     fn ask(&mut self, number: u64, wait: Duration) {
         let at = self.queue.now() + wait;
         let acknowledged: Vec<u64> = self
@@ -504,7 +504,7 @@ impl Replicas {
         }
     }
 
-    /// Something begins or ends to be wrong with a disk.
+    /// Begins or ends a disk fault.
     fn storage(&mut self, host: Host, what: Storage, begins: bool) {
         match what {
             Storage::Torn if begins => {
@@ -535,7 +535,7 @@ impl Replicas {
         self.nodes.iter().position(leads).map(Host)
     }
 
-    /// Somebody wrote down a vote while that is dangerous.
+    /// Crashes a replica that persisted a vote during an ambush.
     fn ambushed(&mut self, host: Host, life: u64) {
         if self.hosts.lives(host, life) {
             self.crash(host, Death::Process, Loss::UnderWay);
@@ -544,7 +544,8 @@ impl Replicas {
         }
     }
 
-    /// A node dies. Who may lose its disk: one at a time, and only while nobody else is down or new.
+    /// Crashes a node. Only one at a time may lose its disk, and only while no other is down or
+    /// new.
     pub(super) fn crash(&mut self, host: Host, death: Death, loss: Loss) {
         if !self.hosts.get(host).up {
             return;
@@ -571,7 +572,7 @@ impl Replicas {
         }
     }
 
-    /// After calm: every client was served, every replica is the same.
+    /// Checks, after the faults, that every client was served and all replicas are equal.
     fn settled(&mut self) {
         if let Some(client) = self.clients.iter().find(|client| client.since.is_some()) {
             let detail = format!("client {} waits since {:?}", client.key, client.since);

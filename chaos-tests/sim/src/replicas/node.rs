@@ -1,4 +1,4 @@
-//! One replica: its machine, its disk, its ledger, and who waits for it.
+//! One replica: its state machine, its disk, its ledger and its waiting clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::network::{Death, Host, Out, Side, StreamNumber};
 /// Entries between two snapshots that a replica takes by itself.
 const SNAPSHOT_ENTRIES: u64 = 300;
 
-/// Who reads which counter.
+/// A pending read: its client and its counter.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     client: u64,
@@ -68,7 +68,7 @@ impl Node {
         }
     }
 
-    /// The process dies; true if its disk must not be used any more.
+    /// Crashes the process. Returns true if its disk is no longer usable.
     pub(super) fn crash(&mut self, bug: Option<Bug>, loss: Loss, rng: &mut Prng) -> bool {
         self.machine = None;
         let lost = self.disk.lose(loss, rng).is_err();
@@ -79,7 +79,7 @@ impl Node {
         lost
     }
 
-    /// The disk is new: so is the voter id.
+    /// Replaces the disk, which also gives the replica a new voter id.
     pub(super) fn wipe(&mut self, bug: Option<Bug>) {
         let id = if bug == Some(Bug::WipedKeepsId) {
             self.id
@@ -217,7 +217,7 @@ impl Replicas {
         self.carry(out);
     }
 
-    /// One input, and all that comes of it.
+    /// Feeds one input to a replica, and executes all its outputs.
     pub(super) fn step(&mut self, host: Host, input: Input) {
         self.give(host, input);
         self.pump(host);
@@ -263,7 +263,7 @@ impl Replicas {
         }
     }
 
-    /// There is room again: what waits is written.
+    /// The disk has space again, so the pending writes proceed.
     pub(super) fn has_room(&mut self, host: Host) {
         self.sync_soon(host, self.nodes[host.0].disk.last());
         self.step(host, Input::DiskHasRoom);

@@ -1,4 +1,4 @@
-//! The operator of this world: brings replicas with new disks back in, in place of their old selves.
+//! The operator of this world, who replaces the old identities of replicas that have new disks.
 
 use shoal_api::RaftId;
 use shoal_quorum::{Input, MembershipChange, Quorum};
@@ -8,12 +8,13 @@ use crate::bug::Bug;
 use crate::network::Host;
 
 impl Replicas {
-    /// A disk may be lost only while every other one counts: else it is the cluster that is lost.
+    /// Whether a disk may be lost. All other replicas must be intact, or the whole cluster would be
+    /// lost.
     pub(super) fn may_wipe(&self) -> bool {
         self.lost.is_empty()
     }
 
-    /// Looks at the leader and asks it for the next change that is missing.
+    /// Requests the next missing membership change from the leader.
     pub(super) fn operate(&mut self) {
         let leader = (0..REPLICAS).find(|&at| {
             self.hosts.get(Host(at)).up

@@ -34,7 +34,7 @@ pub struct Register {
 }
 
 impl Register {
-    /// An empty one.
+    /// An empty ledger.
     pub fn new(bugs: Bugs) -> Register {
         Register {
             index: Index(0),
@@ -49,7 +49,7 @@ impl Register {
         self.index
     }
 
-    /// Of the whole state.
+    /// The hash of the whole state.
     pub fn hash(&self) -> StateHash {
         self.counters.hash().with(self.outcomes.hash())
     }
@@ -59,7 +59,7 @@ impl Register {
         self.counters.get(&key).map_or(0, |counter| counter.0)
     }
 
-    /// An entry without commands.
+    /// Applies an entry without commands.
     pub fn pass(&mut self, index: Index) {
         self.index = index;
     }
@@ -99,7 +99,7 @@ impl Register {
         value
     }
 
-    /// A snapshot of all of it.
+    /// Writes a snapshot of the whole state.
     pub fn write(&self) -> Arc<[Bytes]> {
         if self.bugs.has(Defect::ForgetOutcomes) && !self.outcomes.is_empty() {
             let outcomes = Outcomes::new();

@@ -1,4 +1,4 @@
-//! Agents that reach no master for most of the time, simulated: they run their jobs, and the histories merge.
+//! Agents that are mostly disconnected run their local jobs, and the histories merge.
 
 use std::time::Duration;
 

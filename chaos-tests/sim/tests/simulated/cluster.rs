@@ -1,4 +1,4 @@
-//! Whole clusters, simulated: their promises hold under all faults, and runs repeat.
+//! Whole simulated clusters: the invariants hold under all faults, and runs are reproducible.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The gossip's figures, small: what `gossip` prints for many members holds for a few.
+//! The gossip's figures at a small scale: the targets that `gossip` checks for many members also
+//! hold for a few.
 
 use std::time::Duration;
 

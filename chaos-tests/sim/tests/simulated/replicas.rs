@@ -1,4 +1,4 @@
-//! The quorum with a trivial ledger, simulated: its promises hold, and runs repeat.
+//! The simulated quorum with a trivial ledger: the invariants hold, and runs are reproducible.
 
 use std::time::Duration;
 

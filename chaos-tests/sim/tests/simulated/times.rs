@@ -1,4 +1,4 @@
-//! Jobs at their times in simulated clusters, judged as Jepsen judged Chronos.
+//! Scheduled jobs in simulated clusters, checked as in Jepsen's Chronos test.
 
 use std::time::Duration;
 

@@ -29,7 +29,7 @@ struct Running {
     pass: Pass,
     master: Host,
     ends: Instant,
-    /// The sender and the target, each with the life of its process. `None` if one was down.
+    /// The sender and the target, each with the generation of its process. `None` if one was down.
     agents: Option<[(Host, u64); 2]>,
 }
 

@@ -49,7 +49,7 @@ pub(super) type Models = BTreeMap<NodeId, Model>;
 #[derive(Debug, Default)]
 pub(super) struct Model {
     local: Local,
-    /// The life of the host when the trial began, and the trial's end.
+    /// The generation of the host when the trial began, and the trial's end.
     trial: Option<(u64, Instant)>,
 }
 

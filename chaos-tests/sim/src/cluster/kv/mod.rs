@@ -26,7 +26,7 @@ const CLIENTS: usize = 6;
 #[derive(Debug, Default)]
 struct Port {
     server: Server,
-    /// The life of its host.
+    /// The generation of its host.
     life: u64,
     /// Changes reach the server later than answers do, as they can in a node.
     feed: VecDeque<Arc<Applied>>,

@@ -14,7 +14,7 @@ use crate::cluster::services::change;
 
 const LABELS: &str = r#"{"labels": {"SHOAL_NOTIFY": "down,crash-loop,recovered,deployment-failed,deployment-succeeded"}}"#;
 
-/// Takes every pending instance for one that fits nowhere.
+/// Treats every pending instance as one that fits nowhere.
 #[derive(Debug)]
 pub(in crate::cluster) struct Pessimist;
 

@@ -20,7 +20,7 @@ const DIRECTORY: &str = "acme";
 /// In seconds. A certificate outlives a run, but looks expired to a clock that has jumped.
 const LIFETIME: i64 = 6_000;
 
-/// Stands for the settings of the ingress and its CA.
+/// A stand-in for the settings of the ingress and its CA.
 #[derive(Clone, prost::Message)]
 struct Enabled {}
 

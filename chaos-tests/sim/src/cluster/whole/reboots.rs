@@ -58,7 +58,7 @@ impl Cluster {
         all.zip((0..).map(Host)).collect()
     }
 
-    /// Each life of a host counts as a boot.
+    /// Each generation of a host counts as a boot.
     fn obey_reboot(&mut self, node: NodeId, order: &Order) -> Result<Status, String> {
         let hosts = self.rebooted_hosts();
         let host = hosts.iter().find(|it| it.0 == node).map(|it| it.1);
