@@ -1,19 +1,19 @@
-//! The inputs that are kept: one folder per target, one file per input.
+//! The stored corpus: one directory per target, and one file per input.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::target::Target;
 
-/// Where the kept inputs are, in the tree that this was built from.
+/// The corpus directory in the source tree of this build.
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
 }
 
-/// The inputs in a folder, by name; none if it is not there.
+/// The inputs in a directory, sorted by name. A missing directory has none.
 ///
 /// # Errors
-/// Something in it cannot be read.
+/// An entry cannot be read.
 pub fn read(folder: &Path) -> io::Result<Vec<Vec<u8>>> {
     let listed = match std::fs::read_dir(folder) {
         Ok(listed) => listed,
@@ -28,7 +28,7 @@ pub fn read(folder: &Path) -> io::Result<Vec<Vec<u8>>> {
     paths.iter().map(std::fs::read).collect()
 }
 
-/// Everything that a target starts with: what its own build writes, and what was kept.
+/// The initial inputs of a target: the seeds that this build generates, and the stored corpus.
 ///
 /// # Errors
 /// The corpus cannot be read.

@@ -1,5 +1,5 @@
-//! The guided engine: libFuzzer over the same targets; `SHOAL_FUZZ_TARGET` names the one. Built by the
-//! script `guided`, with the crates of this repository instrumented.
+//! The coverage-guided engine: libFuzzer on the same targets, of which `SHOAL_FUZZ_TARGET` selects
+//! one. The script `guided` builds it, with the crates of this repository instrumented.
 
 #![no_main]
 

@@ -1,13 +1,13 @@
-//! Fuzz targets: every decoder of bytes that somebody else wrote, fed with what nobody should write.
+//! Fuzz targets for every decoder of external input.
 //!
-//! What lives here is one function per decoder ([`TARGETS`]), what each input may cost ([`meter`]),
-//! and two engines over the same functions: the program `fuzz` mutates blindly, the same way every
-//! time, and is what CI runs; `guided` (the script beside the manifest) builds them with libFuzzer.
-//! What deliberately does not: knowledge of a private format, beyond how a checksum is put right; a crate
-//! that has one offers a module `fuzzing`, behind a feature of that name.
+//! The crate has one function per decoder ([`TARGETS`]), the cost limits of an input ([`meter`]),
+//! and two engines for the same functions. The program `fuzz` mutates blindly and
+//! deterministically, and runs in CI. The script `guided`, beside the manifest, builds the targets
+//! with libFuzzer. This crate knows no private format, except how to fix its checksum. A crate with
+//! such a format provides a module `fuzzing`, behind a feature of that name.
 //!
-//! A target asserts more than that nothing panics: what is accepted is written again and read back as
-//! the same, and memory and time stay in proportion to the input.
+//! A target checks more than the absence of panics. Accepted input must survive a round trip, and
+//! memory and time must stay proportional to the input.
 
 pub mod corpus;
 pub mod limits;

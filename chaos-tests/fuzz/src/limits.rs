@@ -1,21 +1,21 @@
-//! Bounds of the fuzzer, and what it allows an input to cost.
+//! The fuzzer's limits, and the allowed cost of an input.
 
 use std::time::Duration;
 
-/// Bytes of a mutated input at most.
+/// The maximum size of a mutated input, in bytes.
 pub const INPUT_BYTES: usize = 4 * 1024;
-/// Bytes to which each input of the corpus is repeated once, to see costs that grow faster.
+/// The size in bytes to which each corpus input is repeated once, to expose superlinear costs.
 pub const GROWN_BYTES: usize = 128 * 1024;
-/// Changes made to one input at most.
+/// The maximum number of mutations of one input.
 pub const CHANGES: u64 = 6;
-/// Mutated inputs that were accepted and are mutated further; the oldest makes room.
+/// Accepted mutated inputs that are kept for further mutation. More: the oldest is dropped.
 pub const OFFSPRING: usize = 128;
-/// Words taken from the corpus to be put elsewhere; further ones are not.
+/// Words from the corpus in the mutation dictionary. More: ignored.
 pub const WORDS: usize = 512;
-/// CPU time of one input at most: thousands of times what any needs, so that only a cost that is
-/// out of proportion can reach it, however slow the machine.
+/// The CPU time limit of one input. It is thousands of times the usual cost, so only a
+/// disproportionate cost reaches it, even on a slow machine.
 pub const CPU: Duration = Duration::from_secs(20);
-/// How much longer than told a target may take before it is ended and its input is a finding.
+/// How long a target may exceed its time budget. Longer: it is killed, and its input is a finding.
 pub const HANG: Duration = Duration::from_secs(180);
-/// Seconds for one target, unless it is told.
+/// The default time for one target, in seconds.
 pub const SECONDS: u64 = 3;

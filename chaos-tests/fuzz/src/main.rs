@@ -1,14 +1,16 @@
-//! `fuzz`: feeds every decoder with inputs that chance made of the kept ones, and says what broke.
+//! `fuzz`: feeds every decoder random mutations of the corpus, and reports the failures.
 //!
-//! - `fuzz run [TARGET…] [--seconds N] [--inputs N] [--seed N] [--jobs N]`: all targets or these, each
-//!   in a process of its own, for N seconds (3) and N inputs (no bound) at most. The same seed (1)
-//!   draws the same inputs in the same order.
-//! - `fuzz replay TARGET FILE…`: these inputs, in this process.
-//! - `fuzz list`: every target and what it covers.
-//! - `fuzz seeds TARGET FOLDER`: what the encoders of this build write, as files, for other engines.
+//! - `fuzz run [TARGET…] [--seconds N] [--inputs N] [--seed N] [--jobs N]`: runs all targets or
+//!   these, each in its own process, for at most N seconds (3) and N inputs (no limit). The same
+//!   seed (1) generates the same inputs in the same order.
+//! - `fuzz replay TARGET FILE…`: runs these inputs in this process.
+//! - `fuzz list`: lists every target and what it covers.
+//! - `fuzz seeds TARGET FOLDER`: writes the output of this build's encoders to files, for other
+//!   engines.
 //!
-//! `--corpus FOLDER` reads the kept inputs from elsewhere, `--found FOLDER` says where the inputs go
-//! that break something. Exit code 0 if every promise held, 1 if one broke, 2 if the arguments are wrong.
+//! `--corpus FOLDER` reads the corpus from another directory, and `--found FOLDER` sets the
+//! directory for failing inputs. The exit code is 0 if all checks pass, 1 if one fails, and 2 for
+//! invalid arguments.
 
 #![expect(
     clippy::print_stdout,
@@ -31,7 +33,7 @@ const USAGE: &str = "usage: fuzz run [TARGET...] [--seconds N] [--inputs N] [--s
 
 #[derive(Debug)]
 struct Arguments {
-    /// What is no option.
+    /// The positional arguments.
     words: Vec<String>,
     budget: Budget,
     jobs: usize,

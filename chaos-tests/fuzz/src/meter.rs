@@ -1,4 +1,4 @@
-//! What one input costs: the memory that it needed at its peak, and CPU time.
+//! Measures the cost of one input: its peak memory and its CPU time.
 
 use std::time::Duration;
 
@@ -6,16 +6,17 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::HEAP;
 
-/// What something cost.
+/// The measured cost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cost {
-    /// Bytes on the heap at the peak, beyond what was there before.
+    /// The peak heap usage in bytes, above the usage before.
     pub peak: usize,
     /// CPU time of this thread.
     pub cpu: Duration,
 }
 
-/// Runs something and says what it cost. Other threads' memory would count, too: there are none.
+/// Runs a function and measures its cost. The memory of other threads would count too, but there
+/// are none.
 pub fn measured<T>(work: impl FnOnce() -> T) -> (T, Cost) {
     HEAP.reset_peak_usage();
     let (before, began) = (HEAP.current_usage(), cpu());

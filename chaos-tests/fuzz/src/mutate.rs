@@ -1,13 +1,13 @@
-//! The blind engine: changes inputs by chance, one seed one sequence.
+//! The blind engine, which mutates inputs randomly. A seed determines the sequence.
 //!
-//! It knows nothing of formats but what all have: bytes, numbers in several forms, words, repetition.
-//! Guidance is what was accepted: such an input is changed further.
+//! It knows only what all formats share: bytes, numbers in several encodings, words and repetition.
+//! Its only feedback is acceptance: an accepted input is mutated further.
 
 use shoal_api::Prng;
 
 use crate::limits;
 
-/// Numbers at which decoders break.
+/// Boundary values that often break decoders.
 const EDGES: [u64; 20] = [
     0,
     1,
@@ -31,17 +31,17 @@ const EDGES: [u64; 20] = [
     u64::MAX,
 ];
 
-/// Pieces of the texts that our decoders read.
+/// Fragments of the text formats that Shoal's decoders read.
 const TEXTS: [&str; 24] = [
     "{", "}", "[", "]", "\"", ":", ",", ";", "null", "true", "{}", "[]", "\\ud800", "\\u0000",
     "1e999", "-0", "NaN", "%00", "%2f", "\r\n", "\u{0}", "=", "-1", "é",
 ];
 
-/// Draws inputs.
+/// Generates mutated inputs.
 #[derive(Debug)]
 pub struct Mutator {
     rng: Prng,
-    /// What was there at the start, never empty.
+    /// The initial inputs. The list is never empty.
     roots: Vec<Vec<u8>>,
     offspring: Vec<Vec<u8>>,
     replaced: usize,
@@ -49,7 +49,7 @@ pub struct Mutator {
 }
 
 impl Mutator {
-    /// Starts from these inputs, of which there must be one.
+    /// Starts from these inputs. There must be at least one.
     pub fn new(seed: u64, roots: Vec<Vec<u8>>) -> Mutator {
         assert!(!roots.is_empty(), "there is nothing to mutate");
         Mutator {
@@ -71,7 +71,7 @@ impl Mutator {
         input
     }
 
-    /// Keeps an input that was drawn, to change it further.
+    /// Keeps a generated input for further mutation.
     pub fn keep(&mut self, input: Vec<u8>) {
         if self.offspring.len() < limits::OFFSPRING {
             self.offspring.push(input);
@@ -91,7 +91,7 @@ impl Mutator {
         self.rng.below(most as u64 + 1) as usize
     }
 
-    /// A range within so many bytes, more often a short one.
+    /// A random range within `length` bytes, biased towards short ones.
     fn range(&mut self, length: usize) -> std::ops::Range<usize> {
         let begin = self.up_to(length);
         let most = match self.rng.below(4) {
@@ -165,7 +165,7 @@ impl Mutator {
         input.splice(at..end, piece.iter().copied());
     }
 
-    /// A number at an edge, in one of the forms that formats have.
+    /// Writes a boundary value in one of the common encodings.
     fn number(&mut self, input: &mut Vec<u8>) {
         let number = EDGES[self.rng.below(EDGES.len() as u64) as usize];
         let (big, little) = (number.to_be_bytes(), number.to_le_bytes());
@@ -183,7 +183,7 @@ impl Mutator {
         }
     }
 
-    /// Another number where digits are.
+    /// Replaces a run of digits with another number.
     fn digits(&mut self, input: &mut Vec<u8>) {
         let from = self.up_to(input.len());
         let Some(begin) = input[from..].iter().position(u8::is_ascii_digit) else {
@@ -198,7 +198,7 @@ impl Mutator {
         input.splice(begin..end, number.to_string().into_bytes());
     }
 
-    /// A piece of it many times.
+    /// Repeats a part of the input many times.
     fn repeat(&mut self, input: &mut Vec<u8>) {
         let range = self.range(input.len());
         if range.is_empty() {

@@ -1,4 +1,5 @@
-//! One target in one process: first the corpus, then the corpus grown, then what chance makes of it.
+//! Runs one target in one process: first the corpus, then the enlarged corpus, then random
+//! mutations.
 
 use std::fs::File;
 use std::io;
@@ -11,27 +12,27 @@ use crate::meter::Cost;
 use crate::mutate::Mutator;
 use crate::target::{Target, Verdict, check};
 
-/// For how long.
+/// The limits of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     /// Wall time, after the corpus.
     pub time: Duration,
-    /// Mutated inputs at most.
+    /// The maximum number of mutated inputs.
     pub inputs: u64,
-    /// Of the mutations.
+    /// The seed of the mutations.
     pub seed: u64,
 }
 
-/// What came of it, if nothing broke.
+/// The statistics of a run without failures.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    /// Inputs of the corpus.
+    /// The number of corpus inputs.
     pub corpus: u64,
-    /// Inputs in all.
+    /// The total number of inputs.
     pub inputs: u64,
-    /// Of which the decoder took so many.
+    /// The number of inputs that the decoder accepted.
     pub accepted: u64,
-    /// The most that any needed of each.
+    /// The highest memory and the highest CPU time of any input.
     pub most: Cost,
     /// Wall time.
     pub time: Duration,
@@ -52,15 +53,15 @@ impl std::fmt::Display for Tally {
     }
 }
 
-/// The input that is being tried, in a file, so that it is known whatever ends the process.
+/// Stores the current input in a file, so that it is known however the process dies.
 #[derive(Debug)]
 pub struct Current(Option<File>);
 
 impl Current {
-    /// In that file; nowhere without one.
+    /// Uses the file at `path`. Without a path, nothing is stored.
     ///
     /// # Errors
-    /// It cannot be made.
+    /// The file cannot be created.
     pub fn new(path: Option<&Path>) -> io::Result<Current> {
         Ok(Current(path.map(File::create).transpose()?))
     }
@@ -74,7 +75,7 @@ impl Current {
         file.write_all_at(&bytes, 0)
     }
 
-    /// What stands in such a file.
+    /// Reads the input from such a file.
     ///
     /// # Errors
     /// It cannot be read, or no input was tried.
@@ -87,10 +88,10 @@ impl Current {
     }
 }
 
-/// Runs a target. Panics at the first input that breaks a promise.
+/// Runs a target. Panics at the first input that fails a check.
 ///
 /// # Errors
-/// The current input cannot be written down.
+/// The current input cannot be stored.
 pub fn run(
     target: &Target,
     roots: Vec<Vec<u8>>,
@@ -137,7 +138,7 @@ pub fn run(
     Ok(tally)
 }
 
-/// An input many times over.
+/// Repeats an input many times.
 fn grown(input: &[u8]) -> Vec<u8> {
     let times = (limits::GROWN_BYTES / input.len()).max(1);
     input.repeat(times)

@@ -3,17 +3,17 @@
 use crate::limits;
 use crate::meter::{self, Cost};
 
-/// What a decoder said about an input. Both are fine; a target panics if something is not.
+/// A decoder's result for an input. Both values are fine: a target panics on a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is what the decoder reads.
+    /// The input is valid.
     Accepted,
-    /// It is something else.
+    /// The input is invalid.
     Refused,
 }
 
 impl Verdict {
-    /// Of an answer that is there if the input was accepted.
+    /// `Accepted` if `answer` is `Some`.
     pub fn of<T>(answer: Option<T>) -> Verdict {
         match answer {
             Some(_) => Verdict::Accepted,
@@ -21,7 +21,7 @@ impl Verdict {
         }
     }
 
-    /// Of whether the input was accepted.
+    /// `Accepted` if `accepted` is true.
     pub fn when(accepted: bool) -> Verdict {
         match accepted {
             true => Verdict::Accepted,
@@ -29,7 +29,7 @@ impl Verdict {
         }
     }
 
-    /// The better of two.
+    /// `Accepted` if either verdict is.
     #[must_use]
     pub fn or(self, other: Verdict) -> Verdict {
         match self {
@@ -39,10 +39,10 @@ impl Verdict {
     }
 }
 
-/// Memory that an input may need at its peak.
+/// The peak memory that an input may need.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// Bytes, whatever the input.
+    /// The fixed allowance in bytes.
     pub fixed: usize,
     /// Bytes for each byte of the input.
     pub per_byte: usize,
@@ -51,19 +51,19 @@ pub struct Memory {
 /// One decoder.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Words and hyphens; also the folder of its corpus.
+    /// Its name, in words and hyphens. It also names its corpus directory.
     pub name: &'static str,
-    /// What it reads, and from whom.
+    /// What it decodes, and the source of that input.
     pub covers: &'static str,
-    /// Feeds it; panics if a promise is broken.
+    /// Runs it on one input. It panics if a check fails.
     pub run: fn(&[u8]) -> Verdict,
     /// Inputs made by the encoders of this build; at least one is accepted.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// What an input may need.
+    /// The memory limit of an input.
     pub memory: Memory,
 }
 
-/// Feeds an input to a target, and holds it to its costs.
+/// Runs a target on an input, and enforces its cost limits.
 pub fn check(target: &Target, input: &[u8]) -> (Verdict, Cost) {
     let (verdict, cost) = meter::measured(|| (target.run)(input));
     let allowed = target.memory.fixed + target.memory.per_byte * input.len();

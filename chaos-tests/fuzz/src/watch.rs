@@ -1,5 +1,5 @@
-//! All targets, each in a process of its own, so that an abort, an overflown stack or an endless loop
-//! is a finding like any other.
+//! Runs each target in its own process, so that an abort, a stack overflow or an endless loop is
+//! reported like any other finding.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,22 +14,22 @@ use crate::target::Target;
 /// What to run, and where.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// These.
+    /// The targets to run.
     pub targets: Vec<&'static Target>,
-    /// Each.
+    /// The budget of each target.
     pub budget: Budget,
-    /// Processes at a time.
+    /// The number of concurrent processes.
     pub jobs: usize,
-    /// Where the kept inputs are.
+    /// The corpus directory.
     pub corpus: PathBuf,
-    /// Where inputs go that break something.
+    /// The directory for failing inputs.
     pub found: PathBuf,
 }
 
-/// A target whose promise broke.
+/// A target that failed a check.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// Which.
+    /// The target's name.
     pub target: &'static str,
     /// How its process ended.
     pub how: String,
@@ -95,7 +95,7 @@ fn start(plan: &Plan, target: &'static Target) -> io::Result<Running> {
     })
 }
 
-/// How a process ended, if it did; one that is late is ended.
+/// The result of a process, if it has exited. An overdue process is killed.
 fn ended(running: &mut Running) -> io::Result<Option<Result<ExitStatus, &'static str>>> {
     if let Some(status) = running.child.try_wait()? {
         return Ok(Some(Ok(status)));
@@ -121,7 +121,7 @@ fn judge(
         Ok(status) => status.to_string(),
         Err(why) => why.to_owned(),
     };
-    // There is none if it broke before its first input.
+    // There is no input if the target failed before its first one.
     let input = Current::read(&done.current).unwrap_or_default();
     let _none = std::fs::remove_file(&done.current);
     let path = kept(&plan.found, done.target.name, &input)?;

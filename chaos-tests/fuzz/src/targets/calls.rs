@@ -15,8 +15,8 @@ use shoal_mesos::record_io::{Decoder, FrameError, frame};
 use super::PLAIN;
 use crate::target::{Memory, Target, Verdict};
 
-/// A list grows by doubling, which needs three times what it holds, and what is read is written and
-/// read again.
+/// A list grows by doubling, which needs three times its contents. The round trip also encodes and
+/// decodes each message again.
 const MESSAGES: Memory = Memory {
     fixed: 4 * MESSAGE_MEMORY,
     per_byte: 64,
@@ -178,7 +178,7 @@ fn admit(received: Received) -> Option<Option<FrameworkCall>> {
     }
 }
 
-/// What goes into the ledger comes out of it as the same.
+/// Checks that a value survives a round trip through the ledger's encoding.
 fn kept<T>(words: &T)
 where
     T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
@@ -223,7 +223,7 @@ fn scheduler_calls(codec: Codec) -> Vec<Vec<u8>> {
     seeds
 }
 
-/// A body in an encoding, if it is a message at all.
+/// Converts a JSON body to an encoding, if it is a valid message.
 fn in_form<M: Message>(codec: Codec, json: &[u8]) -> Option<Vec<u8>> {
     match codec {
         Codec::Json => Some(json.to_vec()),
@@ -234,7 +234,7 @@ fn in_form<M: Message>(codec: Codec, json: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// One of each kind of an operator's calls that has a body worth reading.
+/// One operator call of each type that has a non-trivial body.
 fn operator_calls<M: Message>(codec: Codec) -> Vec<Vec<u8>> {
     static CALLS: OnceLock<Vec<String>> = OnceLock::new();
     let calls = CALLS.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! Definitions of services and jobs, in the words of Marathon and Chronos.
+//! Definitions of services and jobs, in the formats of Marathon and Chronos.
 
 use serde_json::{Map, Value};
 use shoal_api::Timestamp;
@@ -9,7 +9,7 @@ use shoal_marathon::{App, Unparsed, merge, parse, read_group};
 
 use crate::target::{Memory, Target, Verdict};
 
-/// Patterns of constraints are compiled to see whether they make sense.
+/// The patterns of constraints are compiled to validate them.
 const PATTERNS: Memory = Memory {
     fixed: 64 * 1024 * 1024,
     per_byte: 1024,
@@ -55,7 +55,7 @@ fn app(input: &[u8]) -> Verdict {
     let group = read_group("/group", &outline.unwrap_or_default());
     let app = App::read_named(&given);
     if let Ok(app) = &app {
-        // What is kept reads as the same.
+        // The stored definition must parse to the same app.
         let again = App::read(app.id.clone(), &merge(&app.spec, &Map::new()), "");
         assert_eq!(again.as_ref(), Ok(app));
     }

@@ -32,7 +32,7 @@ pub(super) const SNAPSHOT_FILE: Target = Target {
         .concat()
     },
     memory: Memory {
-        // A piece is read into room of its own length, which is at most this.
+        // A chunk is read into a buffer of its declared length, which is at most this.
         fixed: shoal_disk::limits::CHUNK_BYTES + (1 << 20),
         per_byte: 64,
     },
@@ -78,13 +78,13 @@ pub(super) const KEEPER: Target = Target {
         .concat()
     },
     memory: Memory {
-        // The decoder makes room for up to a mebibyte of rows at once.
+        // The decoder preallocates up to a mebibyte of rows.
         fixed: 4 * 1024 * 1024,
         per_byte: 256,
     },
 };
 
-/// A checkpoint log as it is, and with the sums of its frames put right.
+/// Decodes a checkpoint log, both unchanged and with its frame checksums fixed.
 fn checkpoint_log(input: &[u8]) -> bool {
     let raw = one_log(input);
     let mut sealed = input.to_vec();

@@ -1,4 +1,4 @@
-//! What stands around a body: path, query and headers; and the body of a run.
+//! The parts of a request around its body (path, query and headers), and the body of a run.
 
 use shoal_http::query::{decode, query};
 use shoal_mesos::listing::TaskQuery;
@@ -62,7 +62,7 @@ fn request(input: &[u8]) -> Verdict {
     Verdict::of(found.into_iter().flatten().next())
 }
 
-/// The body of a request for a run: what is created can be kept in the ledger.
+/// Parses a request for a run, and checks that the result can be stored in the ledger.
 fn run_request(body: &[u8]) -> bool {
     let Some(spec) = shoal_serve_native::v1::read_run(body) else {
         return false;

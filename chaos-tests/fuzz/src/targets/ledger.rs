@@ -1,4 +1,4 @@
-//! The ledger: entries applied to a living state, and snapshots read back.
+//! The ledger: entries applied to a populated state, and snapshots read back.
 
 use std::sync::OnceLock;
 
@@ -206,7 +206,7 @@ fn run() -> RunSpec {
     }
 }
 
-/// One of each kind of command that makes sense in that state.
+/// One valid command of each kind for that state.
 fn commands() -> Vec<LedgerCommand> {
     let offers = comings().into_iter().chain(calls());
     let mut all: Vec<LedgerCommand> = offers.map(LedgerCommand::Offers).collect();
@@ -243,7 +243,7 @@ fn placed() -> Placed {
     )])
 }
 
-/// Agents and frameworks come and go.
+/// The commands that add and remove agents and frameworks.
 fn comings() -> Vec<OffersCommand> {
     let state = state();
     let (agent, row) = state.offers.agents().next().expect("an agent");
@@ -306,7 +306,7 @@ fn comings() -> Vec<OffersCommand> {
     ]
 }
 
-/// A framework calls, an agent reports.
+/// The calls of a framework, and the reports of an agent.
 fn calls() -> Vec<OffersCommand> {
     let state = state();
     let (agent, _) = state.offers.agents().next().expect("an agent");
@@ -387,7 +387,7 @@ fn entry(input: &[u8]) -> Verdict {
     sound
 }
 
-/// Applies an entry and holds the state to all its promises.
+/// Applies an entry, and checks all invariants of the state.
 fn applied(state: &mut State, entry: &Bytes) {
     let mut other = state.clone();
     let done = match state.apply(Index(9), entry) {
@@ -408,7 +408,7 @@ fn applied(state: &mut State, entry: &Bytes) {
     }
 }
 
-/// What an agent says, as its master hands it to the ledger.
+/// Applies an agent's message, as its master would pass it to the ledger.
 pub(super) fn said_by_agent(message: AgentMessage) {
     let mut state = state().clone();
     let (agent, row) = state.offers.agents().next().expect("an agent");
@@ -453,7 +453,8 @@ pub(super) fn said_by_agent(message: AgentMessage) {
     applied(&mut state, &Bytes::from(entry));
 }
 
-/// Pieces, each after its length of two bytes, big end first, without the checksums at their ends.
+/// The chunks of a snapshot, each after its big-endian two-byte length, without their trailing
+/// checksums.
 fn chunks_of(state: &State) -> Vec<u8> {
     let mut out = Vec::new();
     for chunk in state.write().iter() {

@@ -1,4 +1,4 @@
-//! All targets, by what they read.
+//! All targets, grouped by their input.
 
 mod calls;
 mod compose;
@@ -25,7 +25,8 @@ mod zookeeper;
 
 use crate::target::{Memory, Target};
 
-/// What a decoder may need that copies its input a few times and makes a row of each few bytes.
+/// The memory limit of a decoder that copies its input a few times, and creates a row for every few
+/// bytes.
 const PLAIN: Memory = Memory {
     fixed: 256 * 1024,
     per_byte: 64,
@@ -91,7 +92,7 @@ pub const TARGETS: [Target; 56] = [
     files::IDENTITY,
 ];
 
-/// Decoders that are broken on purpose, to see that each kind of break is found.
+/// Deliberately broken decoders, which verify that each kind of failure is detected.
 pub const PLANTED: [Target; 5] = [
     planted::PANIC,
     planted::ABORT,

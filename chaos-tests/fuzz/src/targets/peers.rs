@@ -1,4 +1,4 @@
-//! What nodes say to each other: gossip, frames of the peer port, and what is in them.
+//! The messages between nodes: gossip, the frames of the peer port, and their payloads.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -56,7 +56,7 @@ pub(super) const GOSSIP_STREAM: Target = Target {
     run: |input| Verdict::when(shoal_gossip_shell::gossip::fuzzing::gossip_stream(input)),
     seeds: shoal_gossip_shell::gossip::fuzzing::gossip_streams,
     memory: Memory {
-        // A frame's length makes room for it before it comes, up to a bound.
+        // A frame's declared length is preallocated, up to a limit.
         fixed: 4 * shoal_membership::limits::FRAME_BYTES,
         per_byte: 64,
     },
@@ -98,8 +98,8 @@ pub(super) const PEER_FRAMES: Target = Target {
     run: |input| Verdict::when(shoal_peer::fuzzing::peer_frames(input)),
     seeds: shoal_peer::fuzzing::peer_streams,
     memory: Memory {
-        // Each of four readers makes room for what a frame announces, up to a bound, and more than
-        // once, as frames that were read hold on to it.
+        // Each of four readers preallocates a frame's declared length, up to a limit. It can do so
+        // repeatedly, because earlier frames keep their buffers.
         fixed: 16 * shoal_peer::limits::PEER_READ_BYTES,
         per_byte: 64,
     },
@@ -143,7 +143,7 @@ pub(super) const MASTER_MESSAGE: Target = Target {
     memory: POSTCARDS,
 };
 
-/// Vectors of rows of hundreds of bytes, of which the decoder makes room for up to a mebibyte at once.
+/// The decoder preallocates up to a mebibyte for vectors whose rows have hundreds of bytes.
 const POSTCARDS: Memory = Memory {
     fixed: 8 * 1024 * 1024,
     per_byte: 512,
@@ -167,7 +167,7 @@ fn raft(input: &[u8]) -> Verdict {
     Verdict::of(raft).or(Verdict::of(founder))
 }
 
-/// What is read is the same after being written and read.
+/// Checks that a decoded value survives a round trip.
 pub(super) fn postcards<T>(input: &[u8]) -> Verdict
 where
     T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug,

@@ -1,4 +1,4 @@
-//! Decoders that are broken on purpose. Each is found in its own way, or an engine is blind.
+//! Deliberately broken decoders. Each fails in a different way, which an engine must detect.
 
 use super::PLAIN;
 use crate::target::{Target, Verdict};

@@ -1,4 +1,4 @@
-//! Words as a living cluster says them, for the seeds of everything that is encoded with postcard.
+//! Realistic sample values, as seeds for everything that is encoded with postcard.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Texts that people write: resources, attributes, ids, a configuration file.
+//! Strings that users write: resources, attributes, ids and a configuration file.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
