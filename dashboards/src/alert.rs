@@ -1,16 +1,16 @@
-//! What an alert is: when it fires, what it says, what to do about it, and proof of all that.
+//! The definition of an alert: its condition, its message, its runbook and its test cases.
 
-/// How soon somebody must look.
+/// The urgency of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// Now.
+    /// It needs attention immediately.
     Critical,
-    /// During the day.
+    /// It can wait for working hours.
     Warning,
 }
 
 impl Severity {
-    /// The word for it.
+    /// The value of the `severity` label.
     pub fn as_str(self) -> &'static str {
         match self {
             Severity::Critical => "critical",
@@ -27,11 +27,11 @@ pub type Labels = &'static [(&'static str, &'static str)];
 /// One alert.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alert {
-    /// Its name, and the anchor of its text.
+    /// Its name, which is also the anchor of its runbook.
     pub name: &'static str,
-    /// How soon somebody must look.
+    /// Its urgency.
     pub severity: Severity,
-    /// PromQL; what it gives, fires.
+    /// The PromQL expression. Each series that it returns fires the alert.
     pub expression: String,
     /// For how long it must hold.
     pub hold: &'static str,
@@ -39,9 +39,9 @@ pub struct Alert {
     pub summary: &'static str,
     /// What it means for users of the cluster.
     pub meaning: &'static str,
-    /// What to look at.
+    /// The steps to diagnose it.
     pub look: &'static [&'static str],
-    /// What to do.
+    /// The steps to fix it.
     pub act: &'static [&'static str],
     /// A cluster in which it fires 40 minutes after the first sample, once, with these labels.
     pub fires: (Series, Labels),
@@ -50,7 +50,7 @@ pub struct Alert {
 }
 
 impl Alert {
-    /// One that somebody must look at now.
+    /// Creates a critical alert.
     pub fn critical(name: &'static str, hold: &'static str, expression: String) -> Alert {
         Alert {
             name,
@@ -66,7 +66,7 @@ impl Alert {
         }
     }
 
-    /// One that has time until the day.
+    /// Creates a warning.
     pub fn warning(name: &'static str, hold: &'static str, expression: String) -> Alert {
         Alert {
             severity: Severity::Warning,
@@ -74,25 +74,25 @@ impl Alert {
         }
     }
 
-    /// With its line, and what it means.
+    /// Sets its summary and its meaning.
     pub fn says(mut self, summary: &'static str, meaning: &'static str) -> Alert {
         (self.summary, self.meaning) = (summary, meaning);
         self
     }
 
-    /// With what to look at, and what to do.
+    /// Sets the steps to diagnose and to fix it.
     pub fn steps(mut self, look: &'static [&'static str], act: &'static [&'static str]) -> Alert {
         (self.look, self.act) = (look, act);
         self
     }
 
-    /// With the cluster in which it fires.
+    /// Sets the test case in which it fires.
     pub fn fires(mut self, series: Series, labels: Labels) -> Alert {
         self.fires = (series, labels);
         self
     }
 
-    /// With the cluster in which it does not.
+    /// Sets the test case in which it does not fire.
     pub fn quiet(mut self, series: Series) -> Alert {
         self.quiet = series;
         self

@@ -6,7 +6,7 @@ use shoal_catalogue::CHAOS_FAULTS_ACTIVE;
 use crate::panel::{Board, Look, Panel, Unit};
 use crate::query::{metrics_in, select};
 
-/// Grafana's grid is so wide.
+/// The width of Grafana's grid.
 const WIDTH: u64 = 24;
 
 /// The JSON of a dashboard.
@@ -73,7 +73,7 @@ fn active_faults() -> Value {
     })
 }
 
-/// What a user chooses on top of a dashboard.
+/// The variables at the top of a dashboard.
 fn variables(board: &Board) -> Value {
     let of_label = |name: &str, label: &str, query: &str| {
         json!({
@@ -173,7 +173,7 @@ fn render_panel(id: usize, panel: &Panel, at: &Value) -> Value {
     })
 }
 
-/// What the catalogue says of the metrics of a panel.
+/// The catalogue's help for the metrics of a panel.
 fn description(panel: &Panel) -> String {
     let mut sentences: Vec<String> = Vec::new();
     for query in &panel.queries {

@@ -1,7 +1,7 @@
 //! Grafana dashboards, Prometheus alert rules and their runbooks.
 //!
-//! Dashboards and rules are made from the constants of the catalogue of metrics. What deliberately
-//! does not live here: anything that counts, and anything that computes when a page is looked at.
+//! Dashboards and rules are generated from the constants in the catalogue of metrics. This crate
+//! records no metrics, and computes nothing when a page is viewed.
 
 pub mod alert;
 pub mod alertmanager;
@@ -16,15 +16,15 @@ pub mod rules;
 pub mod runbooks;
 pub mod scrape;
 
-/// Where the runbooks are, unless the user says otherwise.
+/// The default URL of the runbooks.
 pub const RUNBOOKS: &str = "http://127.0.0.1:5050/runbooks";
 
 /// One file for an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its path below the folder that the user chose.
+    /// Its path below the output directory.
     pub path: String,
-    /// What stands in it.
+    /// Its contents.
     pub text: String,
 }
 

@@ -1,11 +1,11 @@
 //! What a dashboard is made of, before it becomes Grafana's JSON.
 
-/// How the values of a panel are written.
+/// The unit in which a panel shows its values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// A number.
     Count,
-    /// Things per second.
+    /// A rate per second.
     PerSecond,
     /// Seconds.
     Seconds,
@@ -19,7 +19,7 @@ pub enum Unit {
     YesNo,
 }
 
-/// What a panel looks like.
+/// The visualization of a panel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
     /// One large number for each series.
@@ -30,7 +30,7 @@ pub enum Look {
     Areas,
 }
 
-/// One query and how its series are called.
+/// One query, and the legend of its series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// PromQL.
@@ -42,22 +42,22 @@ pub struct Query {
 /// One panel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Panel {
-    /// What it shows.
+    /// Its title.
     pub title: &'static str,
     /// How it is drawn.
     pub look: Look,
-    /// What its numbers are.
+    /// The unit of its values.
     pub unit: Unit,
-    /// What it asks.
+    /// Its queries.
     pub queries: Vec<Query>,
 }
 
 /// A group of panels under a title.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// What they have in common.
+    /// The group's title.
     pub title: &'static str,
-    /// In reading order.
+    /// The panels, in reading order.
     pub panels: Vec<Panel>,
 }
 
@@ -75,7 +75,7 @@ pub struct Variable {
 /// A dashboard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Board {
-    /// Its name in files and addresses.
+    /// Its name in file names and URLs.
     pub name: &'static str,
     /// Its title.
     pub title: &'static str,
@@ -83,7 +83,7 @@ pub struct Board {
     pub about: &'static str,
     /// A further variable, which chooses among objects.
     pub variable: Option<Variable>,
-    /// From top to bottom.
+    /// Its rows, from top to bottom.
     pub rows: Vec<Row>,
 }
 
@@ -118,7 +118,7 @@ pub fn areas(title: &'static str, unit: Unit, legend: &'static str, expression: 
 }
 
 impl Panel {
-    /// With one more query.
+    /// Adds a query.
     pub fn with(mut self, legend: &'static str, expression: String) -> Panel {
         self.queries.push(Query { expression, legend });
         self

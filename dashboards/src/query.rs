@@ -1,4 +1,5 @@
-//! PromQL out of the constants of the catalogue: what is not counted cannot be asked for.
+//! Builds PromQL from the constants of the catalogue, so that a query cannot name a metric that
+//! does not exist.
 
 use shoal_catalogue::{Kind, Metric};
 
@@ -51,15 +52,16 @@ pub fn rate(metric: &Metric, matchers: &[Matcher<'_>]) -> String {
     format!("rate({}[$__rate_interval])", shown(metric, matchers))
 }
 
-/// The largest value over all masters: each shows the same ledger, one that lags shows less of it.
+/// The maximum over all masters. They all export the same ledger, and a lagging one shows less of
+/// it.
 pub fn ledger(metric: &Metric, matchers: &[Matcher<'_>]) -> String {
     format!("max({})", shown(metric, matchers))
 }
 
-/// Such a quantile of a histogram over a panel's time, by these labels.
+/// A quantile of a histogram over a panel's interval, by these labels.
 ///
 /// # Panics
-/// When the metric is no histogram.
+/// The metric is not a histogram.
 pub fn quantile(of: f64, metric: &Metric, by: &[&str]) -> String {
     quantile_of(of, metric, by, &[])
 }
@@ -87,20 +89,20 @@ pub fn mean(metric: &Metric, by: &[&str]) -> String {
     format!("{} / {}", part("sum"), part("count"))
 }
 
-/// How fast the sum of a histogram grows, in a panel.
+/// The rate of a histogram's sum, in a panel.
 ///
 /// # Panics
-/// When the metric is no histogram.
+/// The metric is not a histogram.
 pub fn total(metric: &Metric) -> String {
     assert!(matches!(metric.kind, Kind::Histogram(_)), "{}", metric.name);
     let sum = chosen(metric, &format!("{}_sum", metric.name), &[]);
     format!("rate({sum}[$__rate_interval])")
 }
 
-/// The metrics that an expression asks for, in order, each once.
+/// The metrics that an expression uses, in order and without duplicates.
 ///
 /// # Errors
-/// A name that looks like one of ours and is none.
+/// A name that looks like a Shoal metric but is not in the catalogue.
 pub fn metrics_in(expression: &str) -> Result<Vec<&'static Metric>, String> {
     let mut found: Vec<&'static Metric> = Vec::new();
     let word = |c: char| !(c.is_ascii_alphanumeric() || c == '_' || c == ':');

@@ -6,15 +6,15 @@ use crate::alert::{Alert, Labels, Series};
 use crate::alerts::Group;
 use crate::causes::{self, EFFECT_HOLD, LINGER};
 
-/// When a test looks at what fires.
+/// The time at which a test evaluates the alerts.
 const LOOK: &str = "40m";
 
-/// A text as YAML: JSON's strings are strings of YAML too.
+/// Quotes a string for YAML. JSON strings are valid YAML.
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::to_string(text).expect("a text can be written")
 }
 
-/// Where the text about an alert is.
+/// The URL of an alert's runbook.
 pub fn runbook(base: &str, alert: &Alert) -> String {
     format!("{base}#{}", alert.name)
 }

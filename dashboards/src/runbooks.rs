@@ -1,4 +1,4 @@
-//! What to do about each alert: as a page that nodes serve, and as Markdown.
+//! The runbooks of the alerts, as a page that nodes serve and as Markdown.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ const TITLE: &str = "Alert runbooks";
 const ABOUT: &str = "Each runbook explains an alert, what to check and how to fix it. It refers to the dashboards that `shoal \
  dashboards` writes.";
 
-/// The texts as Markdown.
+/// The runbooks as Markdown.
 pub fn markdown(groups: &[Group]) -> String {
     let mut text = format!("# {TITLE}\n\n{ABOUT}\n");
     for alert in groups.iter().flat_map(|group| &group.alerts) {
@@ -36,7 +36,7 @@ fn section(text: &mut String, alert: &Alert) -> std::fmt::Result {
     Ok(())
 }
 
-/// The texts as a page; the anchor of each is the name of the alert.
+/// The runbooks as an HTML page. The anchor of each is the name of its alert.
 pub fn html(groups: &[Group]) -> String {
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -78,7 +78,7 @@ fn escaped(text: &str) -> String {
         .replace('>', "&gt;")
 }
 
-/// A sentence whose code stands in backquotes and whose names stand in asterisks.
+/// Converts a sentence to HTML. Backticks mark code, and asterisks mark names.
 fn marked(text: &str) -> String {
     let mut page = String::new();
     for (at, part) in text.split('`').enumerate() {

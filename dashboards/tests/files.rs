@@ -1,5 +1,5 @@
-//! The dashboards and rules as a whole: they are current, they ask for what exists, each alert is
-//! explained and proven.
+//! Checks the dashboards and rules: they are current, they query only existing metrics, and each
+//! alert has a runbook and tests.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +8,7 @@ use std::path::Path;
 use shoal_dashboards::query::metrics_in;
 use shoal_dashboards::{RUNBOOKS, alerts, boards, files, rules, runbooks};
 
-/// Set, it makes the test write what it otherwise compares.
+/// If this variable is set, the test writes the files instead of comparing them.
 const WRITE: &str = "SHOAL_WRITE_DASHBOARDS";
 
 #[test]

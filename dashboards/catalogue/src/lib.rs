@@ -1,14 +1,15 @@
-//! Every metric of a node: name, type, labels, help. Nothing is counted that does not stand here.
+//! Every metric of a node: name, type, labels and help. A node exports no metric that is not
+//! declared here.
 //!
-//! A crate of its own, so that both who counts (`node`) and who draws (`dashboards`) name a metric by
-//! its constant. What deliberately does not live here: any counting.
+//! This is a separate crate so that both `node`, which records metrics, and `dashboards`, which
+//! displays them, refer to each by its constant. It records nothing itself.
 
 /// A node certificate with fewer days left is about to expire.
 pub const CERTIFICATE_DAYS: i64 = 30;
 /// The same for the CA.
 pub const CA_DAYS: i64 = 90;
 
-/// What kind of number a metric is.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
     /// It only grows.
@@ -17,14 +18,14 @@ pub enum Kind {
     Gauge,
     /// A distribution over buckets with these upper bounds.
     Histogram(&'static [f64]),
-    /// Read from the system or a machine when somebody asks.
+    /// Read from the system or a state machine at scrape time.
     Scraped,
 }
 
 /// One metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Metric {
-    /// Unit last, in base units.
+    /// Its name. It ends with the unit, which is a base unit.
     pub name: &'static str,
     /// Its kind.
     pub kind: Kind,
@@ -43,7 +44,7 @@ const SECONDS: &[f64] = &[
 const LATENCIES: &[f64] = &[
     0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0,
 ];
-/// From 1 to 4096 things.
+/// From 1 to 4096 items.
 const SIZES: &[f64] = &[
     1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 2048.0, 4096.0,
 ];
@@ -59,7 +60,7 @@ macro_rules! catalogue {
                 help: $help,
             };
         )*
-        /// All of them.
+        /// All metrics.
         pub const CATALOGUE: &[Metric] = &[$($ident),*];
     };
 }

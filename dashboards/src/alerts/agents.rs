@@ -6,7 +6,7 @@ use super::of_agents;
 use crate::alert::Alert;
 use crate::query::select;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![
         unreachable(),

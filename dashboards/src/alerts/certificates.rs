@@ -6,7 +6,7 @@ use shoal_catalogue::{CA_DAYS, CERTIFICATE_DAYS};
 use crate::alert::Alert;
 use crate::query::select;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![expiring(), ca_expiring(), stale()]
 }

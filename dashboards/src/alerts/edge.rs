@@ -5,7 +5,7 @@ use shoal_catalogue as catalogue;
 use crate::alert::Alert;
 use crate::query::select;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![dark(), missing(), queued()]
 }

@@ -1,11 +1,11 @@
-//! Alerts about who sees whom, and about what strangers send.
+//! Alerts about membership, and about packets from unverified peers.
 
 use shoal_catalogue as catalogue;
 
 use crate::alert::Alert;
 use crate::query::select;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![
         split(),

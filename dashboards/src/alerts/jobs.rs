@@ -5,7 +5,7 @@ use shoal_catalogue::{self as catalogue, Metric};
 use crate::alert::{Alert, Labels};
 use crate::query::{Matcher, select};
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![failed(), late(), overdue()]
 }

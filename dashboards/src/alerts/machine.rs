@@ -40,7 +40,7 @@ const LOOK_AT_INODES: &[&str] = &[
 ];
 const FREE_INODES: &[&str] = &["Remove small files, or enlarge the file system."];
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![
         space_filling(),

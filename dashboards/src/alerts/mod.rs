@@ -17,16 +17,16 @@ use shoal_catalogue as catalogue;
 use crate::alert::Alert;
 use crate::query::select;
 
-/// Alerts about one thing.
+/// The alerts about one subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// What they watch.
+    /// The subject.
     pub name: &'static str,
     /// The alerts.
     pub alerts: Vec<Alert>,
 }
 
-/// All of them.
+/// All groups of alerts.
 pub fn all() -> Vec<Group> {
     let group = |name, alerts| Group { name, alerts };
     vec![
@@ -44,12 +44,12 @@ pub fn all() -> Vec<Group> {
     ]
 }
 
-/// Only what masters say: every node has these metrics, and only masters set them.
+/// Limits an expression to masters. Every node has these metrics, but only masters set them.
 fn of_masters(expression: &str) -> String {
     of_role(expression, "~.*master.*")
 }
 
-/// Only what agents say.
+/// Limits an expression to agents.
 fn of_agents(expression: &str) -> String {
     of_role(expression, "~.*agent.*")
 }

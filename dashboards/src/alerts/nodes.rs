@@ -6,7 +6,7 @@ use crate::alert::Alert;
 use crate::query::select;
 use crate::scrape::ANCHOR;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![
         down(),

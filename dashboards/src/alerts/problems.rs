@@ -7,7 +7,7 @@ use crate::causes::{active, effects, firing, roots};
 use crate::conditions::{CRITICAL_ALERT, NOT_ESCALATED, NOT_SERVING, OWN_ALERTS, PROBLEM_ALERT};
 use crate::query::select;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![critical(), lasting()]
 }

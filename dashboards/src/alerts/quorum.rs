@@ -8,7 +8,7 @@ use crate::causes::{CLUSTER_DOWN, firing};
 use crate::query::select;
 use crate::scrape::ANCHOR;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![
         cluster_down(),
@@ -21,7 +21,7 @@ pub fn alerts() -> Vec<Alert> {
     ]
 }
 
-/// What the leader says of the voters with this status.
+/// The leader's metric for the voters with this status.
 fn voters(status: &str) -> String {
     let leading = select(&catalogue::RAFT_LEADING, &[]);
     let voters = match status {

@@ -6,7 +6,7 @@ use shoal_catalogue::{self as catalogue, Metric};
 use crate::alert::{Alert, Labels};
 use crate::query::select;
 
-/// All of them.
+/// The alerts of this group.
 pub fn alerts() -> Vec<Alert> {
     vec![down(), degraded(), crash_loop(), stuck()]
 }

@@ -1,4 +1,4 @@
-//! The nodes that run tasks: their masters, keepers, tasks, and what their machines have left.
+//! The dashboard of agents: their masters, keepers, tasks and free resources.
 
 use shoal_catalogue as catalogue;
 
@@ -28,7 +28,7 @@ pub fn board() -> Board {
     }
 }
 
-/// Of agents only: other nodes have these metrics too, and never set them.
+/// Limits an expression to agents. Other nodes have these metrics too, but never set them.
 fn of_agents(expression: &str) -> String {
     let agents = shown(&catalogue::NODE_INFO, &[("roles", "~.*agent.*")]);
     format!("{expression} and on (job, instance) {agents}")

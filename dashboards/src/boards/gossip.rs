@@ -1,4 +1,4 @@
-//! Who sees whom: members, suspicions, and what is dropped.
+//! The dashboard of the gossip: members, suspicions and dropped packets.
 
 use shoal_catalogue as catalogue;
 

@@ -1,4 +1,5 @@
-//! The quorum and the ledger: who leads, how far each replica is, how fast disks and machines are.
+//! The quorum and the ledger: the leader, each replica's progress, and the latency of disks and
+//! state machines.
 
 use shoal_catalogue as catalogue;
 

@@ -1,4 +1,4 @@
-//! The dashboards: which panels, in which order. How they are drawn is not decided here.
+//! The dashboards: their panels and their order. `grafana` renders them.
 
 mod agents;
 mod edge;
@@ -11,7 +11,7 @@ mod services;
 
 use crate::panel::Board;
 
-/// All of them.
+/// All dashboards.
 pub fn all() -> Vec<Board> {
     vec![
         overview::board(),

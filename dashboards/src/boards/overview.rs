@@ -1,4 +1,4 @@
-//! What one looks at first: is the cluster usable, what runs, what is left.
+//! The overview: whether the cluster is available, what it runs, and its free resources.
 
 use shoal_catalogue as catalogue;
 
