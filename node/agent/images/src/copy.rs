@@ -13,11 +13,11 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps};
 use rustix::io::Errno;
 use shoal_agent::image::{Mark, mark};
+use shoal_file_tree::remove_tree;
 
 use crate::allowance::Allowance;
 use crate::attributes;
 use crate::limits;
-use crate::remove::remove_tree;
 use crate::whiteout::OPAQUE;
 
 /// Copies layers over each other, the lowest first, into an empty directory.

@@ -11,10 +11,10 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use shoal_agent::image::Digest;
+use shoal_file_tree::remove_tree;
 
 use crate::allowance::Allowance;
 use crate::limits;
-use crate::remove::remove_tree;
 use crate::sum::digest_of;
 
 /// The layer store of an agent.

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use shoal_agent::image::{
     Descriptor, Digest, Document, ImageName, Naming, Parts, Version, of_name,
 };
-use shoal_keeper::openat2;
+use shoal_file_tree::openat2;
 use shoal_transfer::Gate;
 use tar::EntryType;
 

@@ -17,8 +17,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use shoal_api::isolation::CapabilitySet;
+use shoal_file_tree::openat2;
 use shoal_keeper::limits::USERS;
-use shoal_keeper::openat2;
 
 use crate::allowance::Allowance;
 use crate::attributes::{self, Attribute};

@@ -55,7 +55,6 @@ pub use sys::host_network::{legacy_filter_table, unshare_network};
 pub use sys::mount::unshare_cgroups;
 pub use sys::procfs::BootId;
 pub use sys::program::read_only;
-pub use sys::resolve::openat2;
 pub use sys::signals::defer_term;
 pub use sys::tcp_info::TcpSilence;
 pub use tasks::census::terminate_behind_init;

@@ -47,8 +47,6 @@ pub const USERS: u32 = 1 << 16;
 /// Bytes of the stack on which a child runs until it executes its program. Ours.
 pub const CHILD_STACK_BYTES: usize = 96 * 1024;
 
-/// Components that one path resolution visits on a kernel without `openat2`. More: it fails with ELOOP. Ours.
-pub const RESOLVE_STEPS: usize = 8192;
 /// Scans for the processes that ended tasks without cgroups have left. A further scan follows only while new processes
 /// appear. Ours.
 pub const LEFTOVER_ROUNDS: usize = 16;

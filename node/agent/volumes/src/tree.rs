@@ -233,7 +233,7 @@ impl Tree {
 
 /// Removes a tree that no task can reach. A user other than root must first make its directories writable.
 pub(crate) fn remove_tree(root: &Path) -> io::Result<()> {
-    match shoal_images::remove_tree(root) {
+    match shoal_file_tree::remove_tree(root) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         removed => return removed,
     }
@@ -245,7 +245,7 @@ pub(crate) fn remove_tree(root: &Path) -> io::Result<()> {
             open.extend(entry.file_type()?.is_dir().then(|| entry.path()));
         }
     }
-    shoal_images::remove_tree(root)
+    shoal_file_tree::remove_tree(root)
 }
 
 pub(crate) fn as_path(bytes: &[u8]) -> &Path {

@@ -18,6 +18,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use shoal_agent::image::{Mark, mark};
+use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
 use shoal_host::reserve::Reserve;
 
@@ -25,7 +26,7 @@ use super::kept::KeptRoot;
 use super::{CHANGES, FILES};
 use crate::merged::Merged;
 use crate::whiteout::OPAQUE;
-use crate::{Images, attributes, limits, remove_tree};
+use crate::{Images, attributes, limits};
 
 /// The overlayfs attribute with the original path of a renamed entry.
 const REDIRECT: &str = "trusted.overlay.redirect";
@@ -42,12 +43,16 @@ struct Opened {
 impl Opened {
     fn of(path: &Path) -> io::Result<Option<Opened>> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let handle =
-            match shoal_keeper::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)
-            {
-                Err(Errno::NOENT) => return Ok(None),
-                opened => File::from(opened?),
-            };
+        let handle = match shoal_file_tree::openat2(
+            CWD,
+            path,
+            flags,
+            Mode::empty(),
+            ResolveFlags::NO_SYMLINKS,
+        ) {
+            Err(Errno::NOENT) => return Ok(None),
+            opened => File::from(opened?),
+        };
         Ok(Some(Opened {
             metadata: handle.metadata()?,
             handle,

@@ -16,6 +16,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::ImageHealth;
 use shoal_api::ContainerId;
+use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_keeper::protocol::KEPT_ROOT;
@@ -25,7 +26,7 @@ use super::{
     touch_and_rename,
 };
 use crate::layers::names;
-use crate::{Images, limits, remove_tree};
+use crate::{Images, limits};
 
 /// The directories that a labelled root's new name changes: the root and `roots`.
 const RENAMED_LEVELS: usize = 2;

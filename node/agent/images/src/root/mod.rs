@@ -23,7 +23,8 @@ use rustix::mount::FsOpenFlags;
 use serde::{Deserialize, Serialize};
 use shoal_agent::image::{Owner, Process, find_home, find_user};
 use shoal_api::ContainerId;
-use shoal_keeper::openat2;
+use shoal_file_tree::openat2;
+use shoal_file_tree::remove_tree;
 use shoal_keeper::protocol::KEPT_ROOT;
 use spare::Spare;
 
@@ -31,7 +32,6 @@ use crate::allowance::Allowance;
 use crate::copy::copy;
 use crate::layers::Layers;
 use crate::limits;
-use crate::remove::remove_tree;
 use crate::whiteout::OPAQUE;
 
 /// The image metadata of a root file system, which is stored in its directory.

@@ -9,11 +9,11 @@ use std::os::fd::OwnedFd;
 use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid};
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountFlags, OpenTreeFlags};
+use shoal_file_tree::resolve::{find, openat2};
 
 use crate::protocol::Fixture;
 use crate::runtime::privileges::Step;
 use crate::sys::mount::{self, NOSUID, READ_ONLY, attach_restricted, make_slave};
-use crate::sys::resolve::{find, openat2};
 
 /// The fixtures of one process, converted to system call arguments.
 #[derive(Debug, Default)]

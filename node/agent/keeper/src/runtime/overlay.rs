@@ -14,9 +14,9 @@ use rustix::mount::{
     fsconfig_set_string, fsmount, fsopen,
 };
 use rustix::process::fchdir;
+use shoal_file_tree::resolve::openat2;
 
 use crate::limits;
-use crate::sys::resolve::openat2;
 
 /// The overlay's upper directory.
 const UPPER: &str = "changes";

@@ -14,6 +14,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use rustix::mount::{MountAttrFlags, MountFlags, MoveMountFlags, UnmountFlags};
+use shoal_file_tree::resolve::{find, openat2};
 
 use crate::protocol::{self, Confinement, Part};
 use crate::runtime::overlay;
@@ -22,7 +23,6 @@ use crate::sys::mount::{
     self, CLONE, NODEV, NOSUID, READ_ONLY, attach, attach_restricted, make_slave, new_mount,
     remount,
 };
-use crate::sys::resolve::{find, openat2};
 
 /// The subdirectory that becomes `/`.
 const ROOTFS: &CStr = c"root";

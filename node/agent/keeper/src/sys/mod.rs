@@ -8,7 +8,6 @@ pub(crate) mod mount;
 pub(crate) mod open_files;
 pub(crate) mod procfs;
 pub(crate) mod program;
-pub(crate) mod resolve;
 pub(crate) mod signals;
 pub(crate) mod tag;
 pub(crate) mod tcp_info;

@@ -19,9 +19,9 @@ use rustix::mount::{
     OpenTreeFlags, mount_remount, move_mount,
 };
 use rustix::thread::{UnshareFlags, unshare_unsafe};
+use shoal_file_tree::resolve::{PATH_BYTES, walk};
 
 use crate::sys::errno;
-use crate::sys::resolve::{PATH_BYTES, walk};
 
 /// Read-only, nosuid, nodev and noexec have the same bits in `statvfs`, `mount` and `mount_setattr`.
 const COMMON_FLAGS: u64 = 0xf;

@@ -7,9 +7,9 @@ use std::path::Path;
 use rustix::fs::CWD;
 use rustix::io::Errno;
 use rustix::mount::{MountPropagationFlags, OpenTreeFlags, mount_change, open_tree};
+use shoal_file_tree::resolve::find;
 
 use crate::sys::mount::{READ_ONLY, attach, mount_setattr, remount, unshare_mounts};
-use crate::sys::resolve::find;
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 

@@ -226,7 +226,7 @@ impl LaneStreams {
             for task in old {
                 let sandbox = sandboxes.path(agent, &task, ContainerId::of(agent, task.launch));
                 // The sweep by age retries whatever fails here.
-                let _retried = shoal_images::remove_tree(&sandbox);
+                let _retried = shoal_file_tree::remove_tree(&sandbox);
                 let _retried = fs::remove_file(sandbox.with_file_name("latest"));
                 for empty in sandbox.ancestors().skip(1).take(2) {
                     let _retried = fs::remove_dir(empty);

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use shoal_client::copy::{Failure, Snapshot};
 use shoal_durable::{atomic_write, create_private_directory, sync_folder};
-use shoal_images::remove_tree;
+use shoal_file_tree::remove_tree;
 
 use super::blocks::key;
 use super::pass::Origin;

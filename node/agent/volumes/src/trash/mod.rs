@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use shoal_client::copy::Failure;
 use shoal_client::trash::{Entry, Reason};
+use shoal_file_tree::remove_tree;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_host::{clock, entropy};
-use shoal_images::remove_tree;
 
 use self::ages::Ages;
 use crate::tree::if_present;

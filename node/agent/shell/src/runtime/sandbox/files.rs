@@ -317,7 +317,7 @@ fn inside(sandbox: &OwnedFd, parts: &[String]) -> Result<OwnedFd, FileFault> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let below = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     for _ in 0..limits::LOOKUP_ATTEMPTS {
-        match shoal_keeper::openat2(sandbox, parts.join("/"), flags, Mode::empty(), below) {
+        match shoal_file_tree::openat2(sandbox, parts.join("/"), flags, Mode::empty(), below) {
             Ok(handle) => return Ok(handle),
             // A concurrent rename interrupted the lookup.
             Err(Errno::AGAIN) => {}

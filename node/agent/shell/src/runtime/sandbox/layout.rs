@@ -21,7 +21,7 @@ use rustix::io::Errno;
 use shoal_agent::Spawn;
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::{AgentId, ContainerId, TaskKey};
-use shoal_images::remove_tree;
+use shoal_file_tree::remove_tree;
 
 use super::files::{first_data, read_at};
 use super::{permissions, private};

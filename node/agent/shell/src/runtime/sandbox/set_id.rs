@@ -17,7 +17,7 @@ pub(crate) fn clear(directory: &Path, user: &Identity) -> io::Result<()> {
     let (top, mut pending) = (File::open(directory)?, vec![PathBuf::from(".")]);
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     while let Some(path) = pending.pop() {
-        let file = match shoal_keeper::openat2(
+        let file = match shoal_file_tree::openat2(
             &top,
             path.as_path(),
             flags,

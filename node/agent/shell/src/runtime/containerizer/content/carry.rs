@@ -13,10 +13,11 @@ use shoal_api::layer::CarryOver;
 use shoal_api::named::NamedMount;
 use shoal_api::size;
 use shoal_api::task::Assignment;
+use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
 use shoal_host::reserve::Reserve;
 use shoal_host::telemetry::metrics::{catalogue, counter};
-use shoal_images::{Images, KeptRoot, Label, Role, remove_tree};
+use shoal_images::{Images, KeptRoot, Label, Role};
 
 use super::named;
 use crate::runtime::containerizer::context::AgentContext;

@@ -10,8 +10,9 @@ use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
+use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
-use shoal_images::{Root, remove_tree};
+use shoal_images::Root;
 use shoal_keeper::protocol::Identity;
 
 use crate::runtime::containerizer::docker;

@@ -14,7 +14,7 @@ use rustix::path::Arg;
 use crate::limits;
 
 /// `PATH_MAX`.
-pub(crate) const PATH_BYTES: usize = 4096;
+pub const PATH_BYTES: usize = 4096;
 /// `NAME_MAX`. Rustix copies a name of this length to the stack, and a longer one to the heap.
 const NAME_BYTES: usize = 255;
 /// `MAXSYMLINKS`.
@@ -51,7 +51,10 @@ pub fn openat2(
 }
 
 /// Resolves a path without `openat2`.
-pub(crate) fn walk(
+///
+/// # Errors
+/// Those of `openat2`.
+pub fn walk(
     start: BorrowedFd<'_>,
     path: &[u8],
     flags: OFlags,
@@ -174,8 +177,11 @@ impl Route {
     }
 }
 
-/// Opens a path with `O_PATH`. Fails if any component is a symlink.
-pub(crate) fn find(path: &CStr) -> Result<OwnedFd, Errno> {
+/// Opens a path with `O_PATH`.
+///
+/// # Errors
+/// Those of `openat2`, and ELOOP if any component is a symbolic link.
+pub fn find(path: &CStr) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)
 }
