@@ -19,7 +19,7 @@ use crate::health::RecordWithHealth;
 use crate::layers::{Pinned, name_of, names};
 use crate::limits::{BUNDLE_ARCHIVE_BYTES, ROOT_GRACE};
 use crate::sum::digest_of;
-use crate::tree::{About, Tree};
+use crate::tree::{FileMetadata, LayerWriter};
 use crate::{Images, Record};
 
 /// Whether an image name is that of a bundle.
@@ -151,7 +151,7 @@ impl Images {
 /// Creates no set-id file, capability or device. Files get the current time, because web servers derive cache validators
 /// from it.
 fn unpack(archive: &Path, to: &Path, first: Option<u32>, allowance: &Allowance) -> io::Result<()> {
-    let mut tree = Tree::new(to, &[], first)?;
+    let mut tree = LayerWriter::new(to, &[], first)?;
     let (from, gate) = Gate::new(BufReader::new(File::open(archive)?));
     let modified = SystemTime::UNIX_EPOCH
         .elapsed()
@@ -165,18 +165,20 @@ fn unpack(archive: &Path, to: &Path, first: Option<u32>, allowance: &Allowance) 
         allowance.take_file()?;
         allowance.take_parents(&path)?;
         allowance.take(entry.size())?;
-        let about = About {
+        let metadata = FileMetadata {
             owner: (header.uid()?, header.gid()?),
             mode: header.mode()? & 0o777,
             modified,
             attributes: &[],
         };
         match header.entry_type() {
-            EntryType::Directory => tree.folder(&path, about)?,
-            EntryType::Regular => tree.file(&path, about, &mut entry)?,
-            EntryType::Symlink => {
-                tree.link(&path, &entry.link_name_bytes().unwrap_or_default(), about)?
-            }
+            EntryType::Directory => tree.directory(&path, metadata)?,
+            EntryType::Regular => tree.file(&path, metadata, &mut entry)?,
+            EntryType::Symlink => tree.link(
+                &path,
+                &entry.link_name_bytes().unwrap_or_default(),
+                metadata,
+            )?,
             other => {
                 return Err(io::Error::other(format!(
                     "it has a member of type {other:?}"

@@ -16,7 +16,7 @@ use crate::registry::{self, Registry};
 use crate::resolved::{self, Resolved};
 use crate::retry::{Failure, Retries};
 use crate::sources::Place;
-use crate::tree::Tree;
+use crate::tree::LayerWriter;
 use crate::unpack::{Expected, unpack};
 use crate::{Images, Record};
 
@@ -157,7 +157,7 @@ impl Images {
         first: Option<u32>,
         allowance: &Allowance,
     ) -> Result<Pulled<'_>, String> {
-        let unpack_layer = |layer: &Part, plain: &Digest, tree: Tree| {
+        let unpack_layer = |layer: &Part, plain: &Digest, tree: LayerWriter| {
             let part = layout
                 .part(&layer.name)
                 .map_err(|error| error.to_string())?;
@@ -218,7 +218,7 @@ impl Images {
         allowance: &Allowance,
     ) -> Result<Pulled<'_>, String> {
         let host = source.place;
-        let unpack_layer = |layer: &(Digest, u64), plain: &Digest, tree: Tree| {
+        let unpack_layer = |layer: &(Digest, u64), plain: &Digest, tree: LayerWriter| {
             let (blob, mut origin) = (
                 resolved::layer(host, layer),
                 registry::Layer(registry, &layer.0),
@@ -250,7 +250,7 @@ impl Images {
         draft: &Draft<Layer>,
         first: Option<u32>,
         allowance: &Allowance,
-        unpack_layer: impl Fn(&Layer, &Digest, Tree) -> Result<(), String>,
+        unpack_layer: impl Fn(&Layer, &Digest, LayerWriter) -> Result<(), String>,
     ) -> Result<Pulled<'_>, String> {
         let config: Config = parse(&draft.config)?;
         crate::platform::check_image(name, &draft.config)?;
@@ -267,7 +267,8 @@ impl Images {
         for ((layer, plain), id) in wanted.into_iter().zip(&layers) {
             let stored = name_of(id, first);
             self.layers.ensure(&stored, allowance, place, |to| {
-                let tree = Tree::new(to, &lower, first).map_err(|error| error.to_string())?;
+                let tree =
+                    LayerWriter::new(to, &lower, first).map_err(|error| error.to_string())?;
                 unpack_layer(layer, plain, tree)?;
                 tracing::info!(image = %name, "unpacked layer {} of {count}", lower.len() + 1);
                 Ok(())

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tar::EntryType;
 
 use crate::copy::copy;
-use crate::tree::Tree;
+use crate::tree::LayerWriter;
 use crate::unpack::{Expected, unpack};
 use crate::*;
 
@@ -70,7 +70,7 @@ fn unpacked(home: &Path, layer: &[u8], expected: Expected<'_>) -> Result<PathBuf
     let directory = home.join(digest_of(layer).hexadecimal());
     fs::create_dir_all(&directory).unwrap();
     let allowance = Allowance::new(home, Cancel::default());
-    let tree = Tree::new(&directory, &[], None).unwrap();
+    let tree = LayerWriter::new(&directory, &[], None).unwrap();
     let done = unpack(layer, expected, tree, &allowance);
     done.map(|()| directory).map_err(|error| error.to_string())
 }

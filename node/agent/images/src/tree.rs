@@ -1,23 +1,18 @@
-//! A folder that is filled by names that a stranger chose, and never left.
+//! Writes one layer of an image in the format of overlayfs.
 //!
-//! The kernel follows their links within it alone. What hides things of the layers below is written as overlayfs wants
-//! to read it. No file runs as its owner, and there are no devices.
+//! Links in paths resolve inside the layer. Owners are mapped to the machine's ids, and files lose their set-id bits.
 
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read};
-use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 
-use rustix::fs::{
-    AtFlags, CWD, FileType, Gid, Mode, OFlags, ResolveFlags, Timespec, Timestamps, Uid, XattrFlags,
-};
+use rustix::fs::{FileType, XattrFlags};
 use rustix::io::Errno;
 use shoal_api::isolation::CapabilitySet;
-use shoal_file_tree::openat2;
+use shoal_file_tree::{Entry, Links, Times, Tree};
 use shoal_keeper::limits::USERS;
 
 use crate::allowance::Allowance;
@@ -27,137 +22,120 @@ use crate::limits;
 use crate::merged::Merged;
 use crate::whiteout::{ALL_GONE, GONE, OPAQUE};
 
-/// Who owns what nobody of the image does.
+/// The id that replaces a user or group id that cannot be mapped.
 const NOBODY: u32 = 65_534;
+/// In overlayfs, a character device with the number 0 is a whiteout: it hides a file of the lower layers.
+const WHITEOUT: FileType = FileType::CharacterDevice;
 
-/// What a file is beside its content.
+/// The metadata of a file in an archive.
 #[derive(Clone, Copy, Debug)]
-pub struct About<'a> {
-    /// In the numbers of the image.
+pub struct FileMetadata<'a> {
+    /// The user id and the group id inside the image.
     pub owner: (u64, u64),
-    /// Who may do what.
+    /// The permission bits.
     pub mode: u32,
-    /// When it was changed last, in seconds.
+    /// The modification time, in seconds since 1970.
     pub modified: u64,
-    /// Its extended attributes.
+    /// The extended attributes.
     pub attributes: &'a [Attribute],
 }
 
-/// What stood where something new is to be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Was {
-    Nothing,
-    /// A word that whatever the layers below have there is gone.
-    Gone,
-    Folder,
-}
-
-/// A folder to fill.
+/// A layer under construction.
 #[derive(Debug)]
-pub struct Tree {
-    root: OwnedFd,
+pub struct LayerWriter {
+    tree: Tree,
     path: PathBuf,
     /// This layer on top of the lower ones.
     merged: Merged,
     /// The union of the file capabilities so far.
     capabilities: CapabilitySet,
-    /// The user of the machine that is the image's first; the same one without it.
+    /// The machine's id for the image's root user, if the image runs in a user namespace.
     first: Option<u32>,
-    /// The folder that was opened last: neighbours come together.
-    last: Option<(Vec<u8>, Rc<OwnedFd>)>,
-    /// Folders, and when they were changed, which filling them forgets.
-    folders: Vec<(Vec<u8>, u64)>,
-    /// Bytes of the paths of all folders so far.
-    named: usize,
+    /// Directories with their modification times, which are set last.
+    directories: Vec<(Vec<u8>, u64)>,
+    /// The total length of the paths of all directories so far.
+    path_bytes: usize,
 }
 
-impl Tree {
+impl LayerWriter {
     /// Opens an empty directory for a layer. `lower` lists the unpacked layers below it, the lowest first.
     ///
     /// # Errors
-    /// The folder cannot be opened.
-    pub fn new(root: &Path, lower: &[PathBuf], first: Option<u32>) -> io::Result<Tree> {
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    /// The directory cannot be opened.
+    pub fn new(root: &Path, lower: &[PathBuf], first: Option<u32>) -> io::Result<LayerWriter> {
         let layers = lower.iter().cloned().chain([root.to_owned()]);
-        Ok(Tree {
-            root: rustix::fs::openat(CWD, root, flags, Mode::empty())?,
+        Ok(LayerWriter {
+            tree: Tree::open(root, Links::FollowInRoot)?,
             path: root.to_owned(),
             merged: Merged::root(layers.rev().collect()),
             capabilities: CapabilitySet(0),
             first,
-            last: None,
-            folders: Vec::new(),
-            named: 0,
+            directories: Vec::new(),
+            path_bytes: 0,
         })
     }
 
-    /// Writes a file; one of that name is replaced.
+    /// Writes a file, which replaces an earlier one.
     ///
     /// # Errors
-    /// A folder stands there, or the disk's.
-    pub fn file(&mut self, path: &[u8], about: About<'_>, mut from: impl Read) -> io::Result<()> {
-        let Some((folder, name)) = self.place(path)? else {
-            return Err(io::Error::other("a file has no name"));
-        };
-        self.clear(&folder, &name)?;
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file = rustix::fs::openat(&folder, &name, flags, Mode::RUSR | Mode::WUSR)?;
-        let mut file = File::from(file);
+    /// A directory has that path, or disk IO failed.
+    pub fn file(
+        &mut self,
+        path: &[u8],
+        metadata: FileMetadata<'_>,
+        mut from: impl Read,
+    ) -> io::Result<()> {
+        let entry = self.free_entry(path, "a file has no name")?;
+        let mut file = entry.create_file()?;
         io::copy(&mut from, &mut file)?;
-        let (uid, gid) = self.owner(about);
-        rustix::fs::fchown(&file, Some(uid), Some(gid))?;
-        rustix::fs::fchmod(&file, Mode::from_raw_mode(about.mode & 0o1777))?;
-        self.capabilities.0 |= attributes::apply(&file, about.attributes)?.0;
-        rustix::fs::futimens(&file, &times(about.modified))?;
-        Ok(())
+        entry.set_owner(self.owner(metadata))?;
+        entry.set_mode(metadata.mode & 0o1777)?;
+        self.capabilities.0 |= attributes::apply(&file, metadata.attributes)?.0;
+        set_times(&entry, metadata.modified)
     }
 
-    /// Makes a folder, or finds it made.
+    /// Creates a directory, or updates an existing one. The root keeps its metadata.
     ///
     /// # Errors
-    /// The disk's.
-    pub fn folder(&mut self, path: &[u8], about: About<'_>) -> io::Result<()> {
-        // The root itself is there.
-        let Some((folder, name)) = self.place(path)? else {
+    /// Disk IO failed.
+    pub fn directory(&mut self, path: &[u8], metadata: FileMetadata<'_>) -> io::Result<()> {
+        let entry = self.entry(path)?;
+        if entry.is_root() {
             return Ok(());
-        };
-        let was = self.clear_for_folder(&folder, &name)?;
-        if was != Was::Folder {
-            rustix::fs::mkdirat(&folder, &name, Mode::RWXU)?;
         }
-        if was == Was::Gone {
-            make_opaque(&folder, &name)?;
+        let previous = entry.clear()?;
+        if previous != Some(FileType::Directory) {
+            entry.create_directory(0o700)?;
         }
-        self.own(&folder, &name, about)?;
-        let mode = Mode::from_raw_mode(about.mode & 0o3777);
-        rustix::fs::chmodat(&folder, &name, mode, AtFlags::empty())?;
-        if !about.attributes.is_empty() {
-            attributes::apply(open_directory(&folder, &name)?, about.attributes)?;
+        if previous == Some(WHITEOUT) {
+            make_opaque(&entry)?;
         }
-        self.named = self.named.saturating_add(path.len());
-        if self.named <= limits::FOLDERS_BYTES {
-            self.folders.push((path.to_owned(), about.modified));
+        entry.set_owner(self.owner(metadata))?;
+        entry.set_mode(metadata.mode & 0o3777)?;
+        if !metadata.attributes.is_empty() {
+            attributes::apply(entry.open_directory()?, metadata.attributes)?;
+        }
+        self.path_bytes = self.path_bytes.saturating_add(path.len());
+        if self.path_bytes <= limits::FOLDERS_BYTES {
+            self.directories.push((path.to_owned(), metadata.modified));
         }
         Ok(())
     }
 
-    /// Makes a symbolic link, which nothing here follows out of the folder.
+    /// Creates a symbolic link.
     ///
     /// # Errors
-    /// A folder stands there, or the disk's.
-    pub fn link(&mut self, path: &[u8], to: &[u8], about: About<'_>) -> io::Result<()> {
-        let Some((folder, name)) = self.place(path)? else {
-            return Err(io::Error::other("a link has no name"));
-        };
-        self.clear(&folder, &name)?;
-        rustix::fs::symlinkat(to, &folder, &name)?;
-        self.own(&folder, &name, about)
+    /// A directory has that path, or disk IO failed.
+    pub fn link(&mut self, path: &[u8], to: &[u8], metadata: FileMetadata<'_>) -> io::Result<()> {
+        let entry = self.free_entry(path, "a link has no name")?;
+        entry.create_symlink(to)?;
+        entry.set_owner(self.owner(metadata))
     }
 
-    /// Makes a hard link. A target in a lower layer is copied up first, as overlayfs does.
+    /// Creates a hard link. A target in a lower layer is copied up first, as overlayfs does.
     ///
     /// # Errors
-    /// There is no such file, or the disk's.
+    /// The target is not a file of the image, or disk IO failed.
     pub fn hard_link(&mut self, path: &[u8], to: &[u8], allowance: &Allowance) -> io::Result<()> {
         let to = Path::new(OsStr::from_bytes(to));
         let (to, source) = self.merged.file(to).ok_or_else(|| {
@@ -166,267 +144,168 @@ impl Tree {
                 to.display()
             ))
         })?;
-        let target = self.place(to.as_os_str().as_bytes())?;
-        let (Some((from, old)), Some((folder, name))) = (target, self.place(path)?) else {
+        let (target, entry) = (self.entry(to.as_os_str().as_bytes())?, self.entry(path)?);
+        if target.is_root() || entry.is_root() {
             return Err(io::Error::other("a link has no name or no target"));
-        };
+        }
         if !source.starts_with(&self.path) {
-            let about = fs::symlink_metadata(&source)?;
-            copy_file(&source, &self.path.join(&to), &about, allowance)?;
+            let metadata = fs::symlink_metadata(&source)?;
+            copy_file(&source, &self.path.join(&to), &metadata, allowance)?;
         }
         // GNU tar writes a file that is listed twice as a link to itself.
-        if old == name && rustix::fs::fstat(&from)?.st_ino == rustix::fs::fstat(&folder)?.st_ino {
+        if entry.is_same(&target)? {
             return Ok(());
         }
-        self.clear(&folder, &name)?;
-        // The last part of what it links to is not followed, either.
-        rustix::fs::linkat(&from, &old, &folder, &name, AtFlags::empty())?;
-        Ok(())
+        clear(&entry)?;
+        entry.create_hard_link(&target)
     }
 
-    /// Makes a pipe with a name.
+    /// Creates a named pipe.
     ///
     /// # Errors
-    /// A folder stands there, or the disk's.
-    pub fn pipe(&mut self, path: &[u8], about: About<'_>) -> io::Result<()> {
-        let Some((folder, name)) = self.place(path)? else {
-            return Err(io::Error::other("a pipe has no name"));
-        };
-        self.clear(&folder, &name)?;
-        let mode = Mode::from_raw_mode(about.mode & 0o777);
-        rustix::fs::mknodat(&folder, &name, FileType::Fifo, mode, 0)?;
-        self.own(&folder, &name, about)
+    /// A directory has that path, or disk IO failed.
+    pub fn pipe(&mut self, path: &[u8], metadata: FileMetadata<'_>) -> io::Result<()> {
+        let entry = self.free_entry(path, "a pipe has no name")?;
+        entry.create_special(FileType::Fifo, metadata.mode & 0o777, 0)?;
+        entry.set_owner(self.owner(metadata))
     }
 
-    /// Hides what the layers below have of this name beside `path`. What this layer has itself stays.
+    /// Applies the whiteout at `marker`, which hides `name` in the lower layers. A file of this layer stays.
     ///
     /// # Errors
-    /// The disk's.
-    pub fn hide(&mut self, path: &[u8], gone: &[u8]) -> io::Result<()> {
-        let Some((folder, _)) = self.place(path)? else {
-            return Ok(());
-        };
-        match rustix::fs::statat(&folder, gone, AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => {
-                let kind = FileType::CharacterDevice;
-                match rustix::fs::mknodat(&folder, gone, kind, Mode::empty(), 0) {
-                    Err(Errno::PERM) => note(&folder, &[GONE, gone].concat()),
-                    made => Ok(made?),
+    /// Disk IO failed.
+    pub fn hide(&mut self, marker: &[u8], name: &[u8]) -> io::Result<()> {
+        let entry = self.entry(marker)?.sibling(name)?;
+        match entry.kind()? {
+            None => match entry.create_special(WHITEOUT, 0, 0) {
+                Err(error) if Errno::from_io_error(&error) == Some(Errno::PERM) => {
+                    write_marker(&entry.sibling(&[GONE, name].concat())?)
                 }
-            }
-            Ok(there) if FileType::from_raw_mode(there.st_mode) == FileType::Directory => {
-                make_opaque(&folder, gone)
-            }
-            there => Ok(there.map(drop)?),
+                created => created,
+            },
+            Some(FileType::Directory) => make_opaque(&entry),
+            Some(_) => Ok(()),
         }
     }
 
-    /// Hides all that the layers below have in the folder of `path`.
+    /// Hides everything that the lower layers have in the directory of `marker`.
     ///
     /// # Errors
-    /// The disk's.
-    pub fn hide_all(&mut self, path: &[u8]) -> io::Result<()> {
-        match self.place(path)? {
-            Some((folder, _)) => make_opaque(&folder, b"."),
-            None => Ok(()),
-        }
+    /// Disk IO failed.
+    pub fn hide_all(&mut self, marker: &[u8]) -> io::Result<()> {
+        make_opaque(&self.entry(marker)?.sibling(b".")?)
     }
 
-    /// Ends it, and waits until all of it is on the disk.
+    /// Sets the times of the directories, and syncs the layer to disk.
     ///
     /// # Errors
-    /// The disk's.
-    pub fn finish(mut self) -> io::Result<()> {
-        for (path, modified) in std::mem::take(&mut self.folders) {
-            let Some((folder, name)) = self.place(&path)? else {
-                continue;
-            };
-            let flags = AtFlags::SYMLINK_NOFOLLOW;
-            match rustix::fs::utimensat(&folder, &name, &times(modified), flags) {
-                // It was replaced by something else since.
-                Err(Errno::NOENT) => {}
+    /// Disk IO failed.
+    pub fn finish(self) -> io::Result<()> {
+        for (path, modified) in &self.directories {
+            match set_times(&self.entry(path)?, *modified) {
+                // A link on its path has been replaced since.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 done => done?,
             }
         }
-        attributes::write_summary(&self.root, self.capabilities)?;
-        Ok(rustix::fs::syncfs(&self.root)?)
+        attributes::write_summary(&self.tree, self.capabilities)?;
+        self.tree.sync()
     }
 
-    /// The folder in which a path is, and its last name; nothing if it is the root.
-    fn place(&mut self, path: &[u8]) -> io::Result<Option<(Rc<OwnedFd>, Vec<u8>)>> {
-        let mut parts: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
-        parts.retain(|part| !matches!(*part, b"" | b"."));
-        let Some(name) = parts.pop() else {
-            return Ok(None);
-        };
-        if name == b".." || name.contains(&0) {
-            return Err(io::Error::other("it has an invalid file name"));
-        }
-        let folder = parts.join(&b'/');
-        Ok(Some((self.open(folder)?, name.to_owned())))
-    }
-
-    /// Opens a folder; one that the layer did not mention is made.
-    fn open(&mut self, path: Vec<u8>) -> io::Result<Rc<OwnedFd>> {
-        if let Some((known, folder)) = &self.last
-            && *known == path
-        {
-            return Ok(Rc::clone(folder));
-        }
-        let folder = match self.find(&path) {
-            Err(Errno::NOENT | Errno::NOTDIR) => self.make(&path)?,
-            found => found?,
-        };
-        let folder = Rc::new(folder);
-        self.last = Some((path, Rc::clone(&folder)));
-        Ok(folder)
-    }
-
-    fn find(&self, path: &[u8]) -> Result<OwnedFd, Errno> {
-        let path = if path.is_empty() { b"." } else { path };
-        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        openat2(
-            &self.root,
-            path,
-            flags,
-            Mode::empty(),
-            ResolveFlags::IN_ROOT,
-        )
-    }
-
-    /// Makes the parent directories that the archive omits.
-    fn make(&self, path: &[u8]) -> io::Result<OwnedFd> {
-        let mut folder = self.find(b"")?;
-        let mut way = Vec::new();
-        // The merged view of the directory that was made last.
-        let mut made: Option<Merged> = None;
-        for part in path.split(|byte| *byte == b'/') {
-            if !way.is_empty() {
-                way.push(b'/');
+    /// The entry of a path. Parent directories that the archive omits are created.
+    fn entry(&self, path: &[u8]) -> io::Result<Entry> {
+        // The path and the merged view of the directory that was created last.
+        let mut last: Option<(Vec<u8>, Merged)> = None;
+        self.tree.entry(path, |entry, path, error| {
+            let was_hidden = error == Errno::NOTDIR && entry.kind()? == Some(WHITEOUT);
+            if was_hidden {
+                entry.clear()?;
+            } else if error != Errno::NOENT {
+                return Err(error.into());
             }
-            way.extend_from_slice(part);
-            let was_deleted = match self.find(&way) {
-                Err(Errno::NOENT) => false,
-                Err(Errno::NOTDIR) if is_whiteout(&folder, part) => true,
-                found => {
-                    (folder, made) = (found?, None);
-                    continue;
+            entry.create_directory(0o700)?;
+            if was_hidden {
+                make_opaque(entry)?;
+            }
+            let parent_length = path.len().saturating_sub(entry.name().len() + 1);
+            let view = match last.take() {
+                Some((known, parent)) if known.len() == parent_length => {
+                    parent.subdirectory(entry.name())
                 }
+                Some(_) | None => self.merged.directory(Path::new(OsStr::from_bytes(path))),
             };
-            if was_deleted {
-                rustix::fs::unlinkat(&folder, part, AtFlags::empty())?;
-            }
-            rustix::fs::mkdirat(&folder, part, Mode::RWXU)?;
-            if was_deleted {
-                make_opaque(&folder, part)?;
-            }
-            folder = open_directory(&folder, part)?;
-            made = match made {
-                Some(parent) => parent.subdirectory(part),
-                None => self.merged.directory(Path::new(OsStr::from_bytes(&way))),
-            };
-            let lower = made.as_ref().and_then(|made| made.directories.get(1));
-            self.inherit(&folder, lower.filter(|_| !was_deleted))?;
-        }
-        Ok(folder)
-    }
-
-    /// Gives an implied directory the owner, mode and attributes that it has in a lower layer. Source: containerd.
-    fn inherit(&self, directory: &OwnedFd, lower: Option<&PathBuf>) -> io::Result<()> {
-        let root = self.first.unwrap_or(0);
-        let (uid, gid, mode) = match lower {
-            Some(lower) => {
-                attributes::apply(directory, &attributes::read(lower)?)?;
-                let about = fs::symlink_metadata(lower)?;
-                (about.uid(), about.gid(), about.mode())
-            }
-            None => (root, root, 0o755),
-        };
-        rustix::fs::fchown(
-            directory,
-            Some(Uid::from_raw(uid)),
-            Some(Gid::from_raw(gid)),
-        )?;
-        Ok(rustix::fs::fchmod(directory, Mode::from_raw_mode(mode))?)
-    }
-
-    /// Makes room for something that is no folder.
-    fn clear(&self, folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
-        match self.clear_for_folder(folder, name)? {
-            Was::Folder => Err(io::Error::other("a directory already exists at that path")),
-            Was::Nothing | Was::Gone => Ok(()),
-        }
-    }
-
-    fn clear_for_folder(&self, folder: &OwnedFd, name: &[u8]) -> io::Result<Was> {
-        let there = match rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => return Ok(Was::Nothing),
-            there => FileType::from_raw_mode(there?.st_mode),
-        };
-        if there == FileType::Directory {
-            return Ok(Was::Folder);
-        }
-        rustix::fs::unlinkat(folder, name, AtFlags::empty())?;
-        Ok(match there {
-            FileType::CharacterDevice => Was::Gone,
-            _ => Was::Nothing,
+            let lower = view.as_ref().and_then(|view| view.directories.get(1));
+            self.inherit(entry, lower.filter(|_| !was_hidden))?;
+            last = view.map(|view| (path.to_owned(), view));
+            Ok(())
         })
     }
 
-    fn own(&self, folder: &OwnedFd, name: &[u8], about: About<'_>) -> io::Result<()> {
-        let (uid, gid) = self.owner(about);
-        let flags = AtFlags::SYMLINK_NOFOLLOW;
-        rustix::fs::chownat(folder, name, Some(uid), Some(gid), flags)?;
-        Ok(())
+    /// The entry of a path, after any file of that path has been removed. `unnamed` is the error for the root.
+    fn free_entry(&self, path: &[u8], unnamed: &str) -> io::Result<Entry> {
+        let entry = self.entry(path)?;
+        match entry.is_root() {
+            true => Err(io::Error::other(unnamed)),
+            false => clear(&entry).map(|()| entry),
+        }
     }
 
-    fn owner(&self, about: About<'_>) -> (Uid, Gid) {
+    /// Gives an implied directory the owner, mode and attributes that it has in a lower layer. Source: containerd.
+    fn inherit(&self, directory: &Entry, lower: Option<&PathBuf>) -> io::Result<()> {
+        let root = self.first.unwrap_or(0);
+        let (uid, gid, mode) = match lower {
+            Some(lower) => {
+                attributes::apply(directory.open_directory()?, &attributes::read(lower)?)?;
+                let metadata = fs::symlink_metadata(lower)?;
+                (metadata.uid(), metadata.gid(), metadata.mode())
+            }
+            None => (root, root, 0o755),
+        };
+        directory.set_owner((uid, gid))?;
+        directory.set_mode(mode)
+    }
+
+    /// The machine's user id and group id for a file.
+    fn owner(&self, metadata: FileMetadata<'_>) -> (u32, u32) {
         let on_machine = |id: u64| match (u32::try_from(id), self.first) {
             (Ok(id), None) if id != u32::MAX => id,
             (Ok(id), Some(first)) if id < USERS => first + id,
             (Ok(_) | Err(_), first) => first.unwrap_or(0) + NOBODY,
         };
-        let (uid, gid) = about.owner;
-        (
-            Uid::from_raw(on_machine(uid)),
-            Gid::from_raw(on_machine(gid)),
-        )
+        (on_machine(metadata.owner.0), on_machine(metadata.owner.1))
     }
 }
 
-fn open_directory(parent: &OwnedFd, name: &[u8]) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    rustix::fs::openat(parent, name, flags, Mode::empty())
+/// Frees a name for something that is not a directory.
+fn clear(entry: &Entry) -> io::Result<()> {
+    match entry.clear()? == Some(FileType::Directory) {
+        true => Err(io::Error::other("a directory already exists at that path")),
+        false => Ok(()),
+    }
 }
 
-fn is_whiteout(parent: &OwnedFd, name: &[u8]) -> bool {
-    let stat = rustix::fs::statat(parent, name, AtFlags::SYMLINK_NOFOLLOW);
-    stat.is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice)
-}
-
-fn make_opaque(folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
-    let folder = open_directory(folder, name)?;
-    match rustix::fs::fsetxattr(&folder, OPAQUE, b"y", XattrFlags::empty()) {
-        Err(Errno::OPNOTSUPP) => note(&folder, ALL_GONE),
+/// Makes a directory hide the contents that the lower layers have at its path.
+fn make_opaque(directory: &Entry) -> io::Result<()> {
+    match rustix::fs::fsetxattr(
+        directory.open_directory()?,
+        OPAQUE,
+        b"y",
+        XattrFlags::empty(),
+    ) {
+        Err(Errno::OPNOTSUPP) => write_marker(&directory.child(ALL_GONE)?),
         done => Ok(done?),
     }
 }
 
-/// Writes a mark as images have it: a disk that is an overlayfs itself takes none of those that are for overlayfs.
-/// Layers are copied there, which heeds both.
-fn note(folder: &impl AsFd, name: &[u8]) -> io::Result<()> {
-    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    rustix::fs::openat(folder, name, flags, Mode::RUSR)?;
-    Ok(())
+/// Writes a marker in the OCI format, for a file system that is an overlayfs itself and so refuses the markers of
+/// overlayfs. On such a file system the layers are copied, and the copy understands both formats.
+fn write_marker(entry: &Entry) -> io::Result<()> {
+    match entry.create_file() {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => created.and_then(|_| entry.set_mode(0o400)),
+    }
 }
 
-fn times(modified: u64) -> Timestamps {
-    let time = Timespec {
-        tv_sec: i64::try_from(modified).unwrap_or(0),
-        tv_nsec: 0,
-    };
-    Timestamps {
-        last_access: time,
-        last_modification: time,
-    }
+fn set_times(entry: &Entry, modified: u64) -> io::Result<()> {
+    entry.set_times(Times::Both, (i64::try_from(modified).unwrap_or(0), 0))
 }

@@ -12,7 +12,7 @@ use crate::attributes::Attribute;
 use crate::limits;
 use crate::pax::Headers;
 use crate::sum::HashingReader;
-use crate::tree::{About, Tree};
+use crate::tree::{FileMetadata, LayerWriter};
 
 /// The expected digests of a layer.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ pub struct Expected<'a> {
 pub fn unpack(
     from: impl Read,
     expected: Expected<'_>,
-    mut tree: Tree,
+    mut tree: LayerWriter,
     allowance: &Allowance,
 ) -> io::Result<()> {
     let mut packed = BufReader::new(HashingReader::new(from, allowance));
@@ -67,7 +67,7 @@ pub fn unpack(
 
 fn unpack_plain(
     from: impl Read,
-    tree: &mut Tree,
+    tree: &mut LayerWriter,
     allowance: &Allowance,
 ) -> io::Result<(Digest, u64)> {
     let mut from = HashingReader::new(from, allowance);
@@ -75,7 +75,7 @@ fn unpack_plain(
     from.finish()
 }
 
-fn unpack_files(from: impl Read, tree: &mut Tree, allowance: &Allowance) -> io::Result<()> {
+fn unpack_files(from: impl Read, tree: &mut LayerWriter, allowance: &Allowance) -> io::Result<()> {
     let headers = Headers::default();
     let (gate, keeper) = Gate::new(headers.watch(from));
     let mut archive = tar::Archive::new(gate);
@@ -108,7 +108,7 @@ fn add(
     entry: &mut tar::Entry<'_, impl Read>,
     path: &[u8],
     attributes: &[Attribute],
-    tree: &mut Tree,
+    tree: &mut LayerWriter,
     allowance: &Allowance,
 ) -> io::Result<()> {
     let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
@@ -119,7 +119,7 @@ fn add(
         Mark::Nothing => return Ok(()),
     }
     let header = entry.header();
-    let about = About {
+    let metadata = FileMetadata {
         // Some tar writers leave unused fields empty.
         owner: (header.uid().unwrap_or(0), header.gid().unwrap_or(0)),
         mode: header.mode()?,
@@ -131,12 +131,12 @@ fn add(
         target.ok_or_else(|| io::Error::other("it is a link without a target"))
     };
     match header.entry_type() {
-        EntryType::Directory => tree.folder(path, about),
-        EntryType::Symlink => tree.link(path, &target()?, about),
+        EntryType::Directory => tree.directory(path, metadata),
+        EntryType::Symlink => tree.link(path, &target()?, metadata),
         EntryType::Link => tree.hard_link(path, &target()?, allowance),
-        EntryType::Fifo => tree.pipe(path, about),
+        EntryType::Fifo => tree.pipe(path, metadata),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            tree.file(path, about, entry)
+            tree.file(path, metadata, entry)
         }
         // Devices come from the agent, not from the image. Global PAX headers are ignored.
         EntryType::Char | EntryType::Block | EntryType::XGlobalHeader => Ok(()),

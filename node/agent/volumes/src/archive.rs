@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use rustix::fs::FileType;
@@ -12,7 +11,7 @@ use shoal_transfer::archive::BLOCK;
 pub use shoal_transfer::archive::{is_complete, pack};
 use tar::{EntryType, Header};
 
-use crate::tree::{Attribute, Node, Tree, as_path};
+use crate::tree::{Attribute, Node, VolumeWriter, as_path};
 
 /// What happens to the set-id bits and capabilities of unpacked files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +56,7 @@ fn unescape(mut name: &[u8]) -> Vec<u8> {
 /// # Errors
 /// The archive is incomplete or malformed, or disk IO failed. The caller removes what was written.
 pub fn unpack(from: impl Read, root: &Path) -> io::Result<()> {
-    let mut tree = Tree::new(root, root)?;
+    let mut tree = VolumeWriter::new(root, root)?;
     match extract(from, &mut tree, Privileges::Keep)? {
         Some(last) if as_path(&last) == Path::new(".") => tree.finish(),
         Some(_) | None => Err(malformed("it is incomplete".to_owned())),
@@ -75,7 +74,7 @@ pub fn import(
     like: &Path,
     privileges: Privileges,
 ) -> io::Result<()> {
-    let mut tree = Tree::new(root, like)?;
+    let mut tree = VolumeWriter::new(root, like)?;
     let last = extract(&mut from, &mut tree, privileges)?;
     last.ok_or_else(|| malformed("it is empty".to_owned()))?;
     // The end marker is two blocks of zeros, and the first has been read.
@@ -89,7 +88,7 @@ pub fn import(
 /// Adds all members to a tree, and returns the name of the last.
 fn extract(
     from: impl Read,
-    tree: &mut Tree,
+    tree: &mut VolumeWriter,
     privileges: Privileges,
 ) -> io::Result<Option<Vec<u8>>> {
     let ((from, gate), headers) = (Gate::new(from), PaxHeaders::default());
@@ -119,9 +118,9 @@ fn extract(
             if privileges == Privileges::Drop && node.kind() != FileType::Directory {
                 node.mode &= !0o6000;
             }
-            tree.add(&node, |path| match kind {
-                EntryType::GNUSparse => write_sparse(&mut member, create(path)?),
-                _ => io::copy(&mut member, &mut create(path)?).map(drop),
+            tree.add(&node, |entry| match kind {
+                EntryType::GNUSparse => write_sparse(&mut member, entry.create_file()?),
+                _ => io::copy(&mut member, &mut entry.create_file()?).map(drop),
             })?;
             last = Some(node.path);
         }
@@ -167,11 +166,6 @@ fn describe(member: &mut tar::Entry<impl Read>) -> io::Result<Node> {
 fn malformed(why: String) -> io::Error {
     let why = format!("cannot unpack the archive: {why}");
     io::Error::new(io::ErrorKind::InvalidData, why)
-}
-
-fn create(path: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    options.write(true).create_new(true).mode(0o600).open(path)
 }
 
 /// Writes a file with a hole for each block of zeros.

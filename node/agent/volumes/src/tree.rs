@@ -1,17 +1,17 @@
-//! Creates a directory tree from untrusted descriptions of its files, and never writes through a link.
+//! Creates a volume's tree from untrusted descriptions of its files. It keeps all metadata, and refuses links in paths.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink,
-};
-use std::path::{Component, Path, PathBuf};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
+use rustix::fs::FileType;
+use rustix::io::Errno;
+use shoal_file_tree::{Entry, Links, Times, Tree, components};
 
 /// One name in a tree, with everything but the contents of a regular file.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -82,75 +82,51 @@ impl Node {
     }
 
     /// Only root can keep owners. For other users, files lose their set-id bits and privileged attributes.
-    fn apply(&self, path: &Path) -> io::Result<()> {
+    fn apply(&self, entry: &Entry) -> io::Result<()> {
         let (is_root, mut mode) = (rustix::process::geteuid().is_root(), self.mode & 0o7777);
         if is_root {
-            // This clears set-id bits and capabilities, so it comes first.
-            lchown(path, Some(self.uid), Some(self.gid))?;
+            entry.set_owner((self.uid, self.gid))?;
         } else if self.kind() != FileType::Directory {
             mode &= 0o1777;
         }
-        for Attribute { name, value } in self
-            .attributes
-            .iter()
-            .filter(|it| is_root || it.is_unprivileged())
-        {
-            rustix::fs::lsetxattr(path, &name[..], value, XattrFlags::empty()).map_err(
-                |error| {
-                    io::Error::other(format!(
-                        "cannot set the attribute {:?}: {error}",
-                        as_path(name)
-                    ))
-                },
-            )?;
+        let attributes = self.attributes.iter();
+        for Attribute { name, value } in attributes.filter(|it| is_root || it.is_unprivileged()) {
+            entry.set_attribute(name, value).map_err(|error| {
+                let name = as_path(name);
+                io::Error::other(format!("cannot set the attribute {name:?}: {error}"))
+            })?;
         }
-        if self.kind() != FileType::Symlink {
-            fs::set_permissions(path, Permissions::from_mode(mode))?;
-        }
-        let time = Timespec {
-            tv_sec: self.modified_seconds,
-            tv_nsec: self.modified_nanos,
-        };
-        let times = Timestamps {
-            last_access: time,
-            last_modification: time,
-        };
-        Ok(rustix::fs::utimensat(
-            CWD,
-            path,
-            &times,
-            AtFlags::SYMLINK_NOFOLLOW,
-        )?)
+        entry.set_times(Times::Both, (self.modified_seconds, self.modified_nanos))?;
+        // The mode comes last, because it can lock the owner out of the root.
+        entry.set_mode(mode)
     }
 }
 
-/// A tree under construction. Every node is created in a directory that this value created.
-pub(crate) struct Tree {
-    root: PathBuf,
-    handle: File,
-    /// They stay private until [`Tree::finish`].
-    directories: BTreeMap<PathBuf, Node>,
+/// A volume under construction.
+pub(crate) struct VolumeWriter {
+    tree: Tree,
+    /// The directories, by their paths relative to the root. They stay private until [`VolumeWriter::finish`].
+    directories: BTreeMap<Vec<u8>, Node>,
 }
 
-impl Tree {
+impl VolumeWriter {
     /// Starts in an empty or missing directory. A directory without a node takes the attributes of its parent, and
     /// the root those of `like` if that exists.
-    pub fn new(root: &Path, like: &Path) -> io::Result<Tree> {
+    pub fn new(root: &Path, like: &Path) -> io::Result<VolumeWriter> {
         fs::create_dir_all(root)?;
         let metadata = fs::metadata(like).or_else(|_| fs::metadata(root))?;
         fs::set_permissions(root, Permissions::from_mode(0o700))?;
-        Ok(Tree {
-            root: root.to_owned(),
-            handle: File::open(root)?,
-            directories: BTreeMap::from([(root.to_owned(), Node::of(&metadata))]),
+        Ok(VolumeWriter {
+            tree: Tree::open(root, Links::Refuse)?,
+            directories: BTreeMap::from([(Vec::new(), Node::of(&metadata))]),
         })
     }
 
-    /// Adds a node. As in tar, a file replaces an earlier one. `create` puts a regular file at a free path.
+    /// Adds a node. As in tar, a file replaces an earlier one. `create` puts a regular file at a free entry.
     pub fn add(
         &mut self,
         node: &Node,
-        create: impl FnOnce(&Path) -> io::Result<()>,
+        create: impl FnOnce(&Entry) -> io::Result<()>,
     ) -> io::Result<()> {
         self.place(node, create).map_err(|error| {
             io::Error::new(
@@ -163,89 +139,62 @@ impl Tree {
     fn place(
         &mut self,
         node: &Node,
-        create: impl FnOnce(&Path) -> io::Result<()>,
+        create: impl FnOnce(&Entry) -> io::Result<()>,
     ) -> io::Result<()> {
-        let path = self.resolve(&node.path)?;
+        let entry = self.resolve(&node.path)?;
         if node.kind() == FileType::Directory {
-            self.directory(&path)?;
+            let path = components(&node.path).collect::<Vec<_>>().join(&b'/');
+            if !self.directories.contains_key(&path) {
+                entry.create_directory(0o700)?;
+            }
             self.directories.insert(path, node.clone());
             return Ok(());
         }
-        let first = node
-            .same_as
-            .as_ref()
-            .map(|first| self.resolve(first))
-            .transpose()?;
+        let first = node.same_as.as_ref().map(|first| self.resolve(first));
+        let first = first.transpose()?;
         // GNU tar stores a file that is listed twice as a link to itself.
-        if first.as_ref() == Some(&path) {
+        if let Some(first) = &first
+            && first.is_same(&entry)?
+        {
             return Ok(());
         }
-        if_present(fs::remove_file(&path))?;
+        if entry.clear()? == Some(FileType::Directory) {
+            return Err(Errno::ISDIR.into());
+        }
         match (first, node.kind()) {
-            (Some(first), _) => return fs::hard_link(first, &path),
-            (None, FileType::RegularFile) => create(&path)?,
-            (None, FileType::Symlink) => symlink(as_path(&node.target), &path)?,
-            (None, kind) => rustix::fs::mknodat(CWD, &path, kind, Mode::RUSR, node.device)?,
+            (Some(first), _) => return entry.create_hard_link(&first),
+            (None, FileType::RegularFile) => create(&entry)?,
+            (None, FileType::Symlink) => entry.create_symlink(&node.target)?,
+            (None, kind) => entry.create_special(kind, 0o400, node.device)?,
         }
-        node.apply(&path)
+        node.apply(&entry)
     }
 
-    /// The full path of a name, whose parents then exist. As in tar, a leading slash is ignored.
-    fn resolve(&mut self, name: &[u8]) -> io::Result<PathBuf> {
-        let mut path = self.root.clone();
-        for part in as_path(name).components() {
-            match part {
-                Component::CurDir | Component::RootDir => {}
-                Component::Normal(part) => {
-                    self.directory(&path)?;
-                    path.push(part);
-                }
-                Component::ParentDir | Component::Prefix(_) => {
-                    return Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        "a path contains '..'",
-                    ));
-                }
-            }
+    /// The entry of a path, whose parents then exist. As in tar, a leading slash is ignored.
+    fn resolve(&mut self, path: &[u8]) -> io::Result<Entry> {
+        if components(path).any(|part| part == b"..") {
+            let why = "a path contains '..'";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
-        Ok(path)
-    }
-
-    fn directory(&mut self, path: &Path) -> io::Result<()> {
-        if !self.directories.contains_key(path) {
-            // This fails if a link has the name.
-            DirBuilder::new().mode(0o700).create(path)?;
-            let mut node = self.directories[path.parent().expect("it is below the root")].clone();
+        self.tree.entry(path, |entry, path, _| {
+            // This fails if a link or a file has the name.
+            entry.create_directory(0o700)?;
+            let parent = &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)];
+            // A parent is unknown only if the root was not empty.
+            let mut node = self.directories.get(parent).ok_or(Errno::EXIST)?.clone();
             node.attributes.clear();
             self.directories.insert(path.to_owned(), node);
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Sets the attributes of the directories, children first, and syncs the tree to disk.
     pub fn finish(self) -> io::Result<()> {
         for (path, node) in self.directories.iter().rev() {
-            node.apply(path)?;
+            node.apply(&self.tree.entry(path, |_, _, error| Err(error.into()))?)?;
         }
-        Ok(rustix::fs::syncfs(self.handle)?)
+        self.tree.sync()
     }
-}
-
-/// Removes a tree that no task can reach. A user other than root must first make its directories writable.
-pub(crate) fn remove_tree(root: &Path) -> io::Result<()> {
-    match shoal_file_tree::remove_tree(root) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-        removed => return removed,
-    }
-    let mut open = vec![root.to_owned()];
-    while let Some(directory) = open.pop() {
-        fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            open.extend(entry.file_type()?.is_dir().then(|| entry.path()));
-        }
-    }
-    shoal_file_tree::remove_tree(root)
 }
 
 pub(crate) fn as_path(bytes: &[u8]) -> &Path {

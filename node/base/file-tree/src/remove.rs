@@ -1,9 +1,10 @@
 //! Removes directory trees of any depth. Recursion would need a descriptor and a stack frame per
 //! level, and a task or an image can nest directories without limit.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, RenameFlags};
@@ -27,6 +28,26 @@ pub fn remove_tree(directory: &Path) -> io::Result<()> {
     let mut lifted = 0;
     while remove_once(&top, &mut lifted)? {}
     fs::remove_dir(directory)
+}
+
+/// Like [`remove_tree`], but makes directories writable if that is needed, as it is for a user other than root.
+///
+/// # Errors
+/// As [`remove_tree`].
+pub fn remove_read_only_tree(root: &Path) -> io::Result<()> {
+    match remove_tree(root) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+        removed => return removed,
+    }
+    let mut open = vec![root.to_owned()];
+    while let Some(directory) = open.pop() {
+        fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            open.extend(entry.file_type()?.is_dir().then(|| entry.path()));
+        }
+    }
+    remove_tree(root)
 }
 
 /// Removes the entries of `top`, after moving the subdirectories of its directories up into `top`.

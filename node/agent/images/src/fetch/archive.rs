@@ -14,7 +14,7 @@ use zip::{CompressionMethod, ZipArchive};
 
 use super::format::{Compression, Format};
 use super::times::{self, Times};
-use super::tree::Tree;
+use super::tree::SandboxWriter;
 use super::{Budget, Counted, limits};
 
 /// The longest path that Linux accepts.
@@ -25,7 +25,12 @@ const SUFFIXES: [&str; 10] = [
 ];
 
 /// Extracts a file with the name of an archive, and decompresses a `.gz` file. Leaves any other file as it is.
-pub fn extract(path: &Path, name: &Path, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()> {
+pub fn extract(
+    path: &Path,
+    name: &Path,
+    tree: &SandboxWriter<'_>,
+    budget: &mut Budget,
+) -> io::Result<()> {
     let text = name.to_string_lossy();
     if SUFFIXES.iter().any(|suffix| text.ends_with(suffix)) {
         unpack(File::open(path)?, tree, budget)
@@ -37,7 +42,7 @@ pub fn extract(path: &Path, name: &Path, tree: &Tree<'_>, budget: &mut Budget) -
     }
 }
 
-fn unpack(mut file: File, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()> {
+fn unpack(mut file: File, tree: &SandboxWriter<'_>, budget: &mut Budget) -> io::Result<()> {
     for _ in 0..limits::COMPRESSION_LAYERS {
         let (format, _) = Format::detect(&file)?;
         file.rewind()?;
@@ -96,7 +101,7 @@ fn write(
     from: impl Read,
     name: &Path,
     mode: u32,
-    tree: &Tree<'_>,
+    tree: &SandboxWriter<'_>,
     budget: &mut Budget,
 ) -> io::Result<()> {
     let mut file = tree.create(name, mode)?;
@@ -108,7 +113,7 @@ fn write(
     Ok(())
 }
 
-fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()> {
+fn untar(from: impl Read, tree: &SandboxWriter<'_>, budget: &mut Budget) -> io::Result<()> {
     let (gate, keeper) = Gate::new(from);
     let mut archive = tar::Archive::new(gate);
     let mut entries = archive.entries()?;
@@ -116,7 +121,7 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
     loop {
         keeper.shut();
         let Some(entry) = entries.next() else {
-            return times.flush();
+            return times.flush(tree);
         };
         let mut entry = entry?;
         keeper.open();
@@ -130,7 +135,7 @@ fn untar(from: impl Read, tree: &Tree<'_>, budget: &mut Budget) -> io::Result<()
         };
         let kind = entry.header().entry_type();
         match kind {
-            EntryType::Directory => tree.folder(&name, mode)?,
+            EntryType::Directory => tree.directory(&name, mode)?,
             EntryType::Symlink => tree.link(&name, &target()?)?,
             EntryType::Link => tree.hard_link(&name, &target()?)?,
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -172,7 +177,7 @@ fn check_dictionary(archive: &mut ZipArchive<BufReader<File>>, at: usize) -> io:
 
 fn unzip(
     mut archive: ZipArchive<BufReader<File>>,
-    tree: &Tree<'_>,
+    tree: &SandboxWriter<'_>,
     budget: &mut Budget,
 ) -> io::Result<()> {
     let (mut times, zone) = (Times::default(), times::local_zone());
@@ -183,7 +188,7 @@ fn unzip(
         let name = PathBuf::from(entry.name()?.into_owned());
         let (mode, time) = (entry.unix_mode(), times::of_zip(&entry, &zone));
         if entry.is_dir() {
-            tree.folder(&name, mode.unwrap_or(0o755))?;
+            tree.directory(&name, mode.unwrap_or(0o755))?;
         } else if entry.is_symlink() {
             let mut target = String::new();
             entry
@@ -196,5 +201,5 @@ fn unzip(
         }
         times.set(tree, &name, time)?;
     }
-    times.flush()
+    times.flush(tree)
 }

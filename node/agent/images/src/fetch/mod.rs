@@ -30,7 +30,7 @@ use shoal_keeper::protocol::Identity;
 
 use self::limits::RESERVE_FILE_BYTES;
 use self::source::Fetched;
-use self::tree::Tree;
+use self::tree::SandboxWriter;
 
 pub use self::cache::Cache;
 pub use self::fallback::keep_copies;
@@ -104,13 +104,13 @@ impl Budget {
     }
 
     /// Deducts one entry, and the directories that `tree` has created since the previous one.
-    fn take_file(&mut self, tree: &Tree<'_>) -> io::Result<()> {
+    fn take_file(&mut self, tree: &SandboxWriter<'_>) -> io::Result<()> {
         self.files = self.files.checked_sub(1).ok_or_else(|| {
             io::Error::other(format!("it has more than {} files", limits::FETCHED_FILES))
         })?;
         self.reserve.take_file()?;
         // A file leaves half of its last block unused, on average.
-        self.take(tree.new_folders() * RESERVE_FILE_BYTES + RESERVE_FILE_BYTES / 2)
+        self.take(tree.new_directories() * RESERVE_FILE_BYTES + RESERVE_FILE_BYTES / 2)
     }
 }
 
@@ -159,7 +159,8 @@ pub fn fetch(
     cancel: Cancel,
 ) -> Result<(), String> {
     let mut budget = Budget::new(sandbox, options.quota, cancel);
-    let tree = Tree::new(sandbox, options.owner);
+    let tree = SandboxWriter::new(sandbox, options.owner)
+        .map_err(|error| format!("cannot open the sandbox: {error}"))?;
     for uri in uris {
         fetch_one(uri, &tree, options, &mut budget)
             .map_err(|error| format!("failed to fetch '{}': {error}", redact(&uri.value)))?;
@@ -182,7 +183,7 @@ fn redact(uri: &str) -> String {
 
 fn fetch_one(
     uri: &Uri,
-    tree: &Tree<'_>,
+    tree: &SandboxWriter<'_>,
     options: FetchOptions<'_>,
     budget: &mut Budget,
 ) -> io::Result<()> {
@@ -190,7 +191,7 @@ fn fetch_one(
     let mode = if uri.executable { 0o755 } else { 0o644 };
     budget.take_file(tree)?;
     let mut file = tree.create(name, mode)?;
-    let path = tree.path(name)?;
+    let path = tree.path(name);
     fallback::retrieve(&uri.value, &mut file, &path, options, budget)?;
     drop(file);
     if !uri.extract || uri.executable {

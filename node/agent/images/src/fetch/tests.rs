@@ -285,7 +285,7 @@ fn no_archive_leaves_the_sandbox() {
 #[test]
 fn extraction_stops_at_its_limits_and_on_cancellation() {
     let sandbox = tempfile::tempdir().unwrap();
-    let tree = Tree::new(sandbox.path(), None);
+    let tree = SandboxWriter::new(sandbox.path(), None).unwrap();
     let bomb = sandbox.path().join("bomb.gz");
     fs::write(&bomb, gzip(&vec![0; 10_000_000])).unwrap();
     let budget = |bytes, files| Budget {

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
+use rustix::fs::FileType;
+use shoal_file_tree::Entry;
 use zip::ExtraField;
 use zip::read::ZipFile;
 
 use crate::fetch::limits;
-use crate::fetch::tree::Tree;
+use crate::fetch::tree::SandboxWriter;
 
 /// Seconds from 1601, the epoch of NTFS, to 1970.
 const NTFS_EPOCH: i64 = 11_644_473_600;
@@ -26,45 +27,40 @@ pub struct Times {
 
 impl Times {
     /// Records the time of an entry that has been extracted. The sandbox itself keeps its time.
-    pub fn set(&mut self, tree: &Tree<'_>, name: &Path, time: Option<Timestamp>) -> io::Result<()> {
+    pub fn set(
+        &mut self,
+        tree: &SandboxWriter<'_>,
+        name: &Path,
+        time: Option<Timestamp>,
+    ) -> io::Result<()> {
         let Some(time) = time.filter(|_| name.file_name().is_some()) else {
             return Ok(());
         };
-        let path = tree.path(name)?;
-        if !path.symlink_metadata()?.is_dir() {
-            return touch(&path, time);
+        let entry = tree.entry(name)?;
+        if entry.kind()? != Some(FileType::Directory) {
+            return touch(&entry, time);
         }
+        let path = name.to_owned();
         self.bytes += path.capacity() + size_of::<(PathBuf, Timestamp)>();
         self.directories.push((path, time));
         match self.bytes > limits::DIRECTORY_TIMES_BYTES {
-            true => self.flush(),
+            true => self.flush(tree),
             false => Ok(()),
         }
     }
 
     /// Sets the times of the directories so far.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub fn flush(&mut self, tree: &SandboxWriter<'_>) -> io::Result<()> {
         let directories = std::mem::take(self).directories;
-        (directories.iter()).try_for_each(|(path, time)| touch(path, *time))
+        (directories.iter()).try_for_each(|(path, time)| touch(&tree.entry(path)?, *time))
     }
 }
 
-/// Does not follow a symbolic link.
-fn touch(path: &Path, time: Timestamp) -> io::Result<()> {
+fn touch(entry: &Entry, time: Timestamp) -> io::Result<()> {
     let nanoseconds = time.subsec_nanosecond();
-    let last_modification = Timespec {
-        tv_sec: time.as_second() - i64::from(nanoseconds < 0),
-        tv_nsec: nanoseconds.rem_euclid(1_000_000_000).into(),
-    };
-    let last_access = Timespec {
-        tv_sec: 0,
-        tv_nsec: rustix::fs::UTIME_OMIT,
-    };
-    let times = Timestamps {
-        last_access,
-        last_modification,
-    };
-    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+    let seconds = time.as_second() - i64::from(nanoseconds < 0);
+    let time = (seconds, nanoseconds.rem_euclid(1_000_000_000).into());
+    entry.set_times(shoal_file_tree::Times::Modified, time)
 }
 
 /// The time of a tar entry. A pax record, which may have a fraction, overrides the header.

@@ -1,173 +1,166 @@
-//! A folder that is filled from names that others chose, and never left.
+//! Writes fetched files into a sandbox. It gives them to the task's user, and refuses links and `..` in their paths.
 
 use std::cell::Cell;
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, lchown};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
+use rustix::fs::FileType;
+use shoal_file_tree::{Entry, Links, Tree};
 use shoal_keeper::protocol::Identity;
 
 use crate::fetch::PRIVATE_DIRECTORY;
 
-/// A folder to fill. Only this process writes to it, so that what was looked at stays as it is.
+/// A sandbox in which no task runs yet.
 #[derive(Debug)]
-pub struct Tree<'a> {
+pub struct SandboxWriter<'a> {
     root: &'a Path,
+    tree: Tree,
     owner: Option<&'a Identity>,
-    /// Made since somebody asked.
-    folders: Cell<u64>,
+    /// Directories created since the last call of [`SandboxWriter::new_directories`].
+    directories: Cell<u64>,
 }
 
-impl<'a> Tree<'a> {
-    /// Everything in it will belong to that owner.
-    pub fn new(root: &'a Path, owner: Option<&'a Identity>) -> Tree<'a> {
-        Tree {
+impl<'a> SandboxWriter<'a> {
+    /// Opens a sandbox. Everything that is written belongs to `owner`.
+    ///
+    /// # Errors
+    /// The directory cannot be opened.
+    pub fn new(root: &'a Path, owner: Option<&'a Identity>) -> io::Result<SandboxWriter<'a>> {
+        Ok(SandboxWriter {
             root,
+            tree: Tree::open(root, Links::Refuse)?,
             owner,
-            folders: Cell::new(0),
+            directories: Cell::new(0),
+        })
+    }
+
+    /// The number of directories created since the last call. One name can imply two thousand.
+    pub fn new_directories(&self) -> u64 {
+        self.directories.take()
+    }
+
+    /// The entry of a name, whose parents then exist.
+    ///
+    /// # Errors
+    /// The name is empty, leads out of the sandbox, or has a parent that is not a directory.
+    pub fn entry(&self, name: &Path) -> io::Result<Entry> {
+        check(name)?;
+        let path = name.as_os_str().as_bytes();
+        let create_parent = |entry: &Entry, path: &[u8], _| {
+            self.ensure_directory(entry, Path::new(OsStr::from_bytes(path)), 0o755)
+        };
+        let entry = self.tree.entry(path, create_parent)?;
+        match entry.is_root() {
+            true => Err(io::Error::other("an entry has no name")),
+            false => Ok(entry),
         }
     }
 
-    /// How many folders were made since the last call: one name may need two thousand.
-    pub fn new_folders(&self) -> u64 {
-        self.folders.take()
+    /// The path of a file that [`SandboxWriter::create`] has created.
+    pub fn path(&self, name: &Path) -> PathBuf {
+        self.root.join(name).components().collect()
     }
 
-    /// Where a name is, with its folders made. No part before the last is a link.
+    /// Creates an empty file, which replaces an earlier one.
     ///
     /// # Errors
-    /// The name leads out of the tree, or through something that is no folder.
-    pub fn path(&self, name: &Path) -> io::Result<PathBuf> {
-        let parts = parts(name)?;
-        let (last, folders) = parts
-            .split_last()
-            .ok_or_else(|| io::Error::other("an entry has no name"))?;
-        let mut path = self.root.to_owned();
-        for folder in folders {
-            path.push(folder);
-            self.folder_at(&path, 0o755)?;
-        }
-        path.push(last);
-        Ok(path)
-    }
-
-    /// Makes an empty file; one of that name is replaced.
-    ///
-    /// # Errors
-    /// As [`Tree::path`], and the disk's.
+    /// As [`SandboxWriter::entry`], or disk IO failed.
     pub fn create(&self, name: &Path, mode: u32) -> io::Result<File> {
-        let path = self.replaced(name)?;
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)?;
-        self.own(&path)?;
-        file.set_permissions(fs::Permissions::from_mode(mode & 0o777))?;
+        let entry = self.free_entry(name)?;
+        let file = entry.create_file()?;
+        self.own(&entry)?;
+        entry.set_mode(mode & 0o777)?;
         Ok(file)
     }
 
-    /// Creates a file without a name on the tree's file system.
+    /// Creates a file without a name on the sandbox's file system.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk IO failed.
     pub fn temporary(&self) -> io::Result<File> {
         tempfile::tempfile_in(self.root)
     }
 
-    /// Makes a folder, or finds it made.
+    /// Creates a directory unless it exists.
     ///
     /// # Errors
-    /// As [`Tree::path`], and the disk's.
-    pub fn folder(&self, name: &Path, mode: u32) -> io::Result<()> {
-        // The root itself, as `./`, is there.
-        if parts(name)?.is_empty() {
+    /// As [`SandboxWriter::entry`], or disk IO failed.
+    pub fn directory(&self, name: &Path, mode: u32) -> io::Result<()> {
+        check(name)?;
+        // Archives list the root as `./`.
+        if name.file_name().is_none() {
             return Ok(());
         }
-        let path = self.path(name)?;
-        self.folder_at(&path, mode)
+        let parts = name.components().filter(|part| *part != Component::CurDir);
+        self.ensure_directory(&self.entry(name)?, &parts.collect::<PathBuf>(), mode)
     }
 
-    /// Makes a symbolic link. Where it points to is the task's own affair: nothing here follows it.
+    /// Creates a symbolic link. It may point anywhere, because only the task follows it.
     ///
     /// # Errors
-    /// As [`Tree::path`], and the disk's.
+    /// As [`SandboxWriter::entry`], or disk IO failed.
     pub fn link(&self, name: &Path, target: &Path) -> io::Result<()> {
-        let path = self.replaced(name)?;
-        std::os::unix::fs::symlink(target, &path)?;
-        self.own(&path)
+        let entry = self.free_entry(name)?;
+        entry.create_symlink(target.as_os_str().as_bytes())?;
+        self.own(&entry)
     }
 
-    /// Gives a file of the tree another name.
+    /// Creates a hard link to a file in the sandbox.
     ///
     /// # Errors
-    /// As [`Tree::path`] for both names, and the disk's.
+    /// As [`SandboxWriter::entry`] for both names, or disk IO failed.
     pub fn hard_link(&self, name: &Path, target: &Path) -> io::Result<()> {
-        let target = self.path(target)?;
-        let path = self.replaced(name)?;
-        fs::hard_link(target, path)
+        let target = self.entry(target)?;
+        self.free_entry(name)?.create_hard_link(&target)
     }
 
-    fn replaced(&self, name: &Path) -> io::Result<PathBuf> {
-        let path = self.path(name)?;
-        match fs::symlink_metadata(&path) {
-            Ok(there) if there.is_dir() => {
-                return Err(io::Error::other(format!(
-                    "{} is a directory",
-                    name.display()
-                )));
+    /// The entry of a name, after any file of that name has been removed.
+    fn free_entry(&self, name: &Path) -> io::Result<Entry> {
+        let entry = self.entry(name)?;
+        if entry.clear()? == Some(FileType::Directory) {
+            let name = name.display();
+            return Err(io::Error::other(format!("{name} is a directory")));
+        }
+        Ok(entry)
+    }
+
+    fn ensure_directory(&self, entry: &Entry, name: &Path, mode: u32) -> io::Result<()> {
+        match entry.kind()? {
+            Some(FileType::Directory) => Ok(()),
+            Some(_) => Err(io::Error::other(format!(
+                "{} is not a directory",
+                name.display()
+            ))),
+            None => {
+                // Its owner must be able to list it and to remove it.
+                entry.create_directory(mode & 0o777 | 0o700)?;
+                self.directories.set(self.directories.get() + 1);
+                self.own(entry)
             }
-            Ok(_) => fs::remove_file(&path)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
         }
-        Ok(path)
     }
 
-    fn folder_at(&self, path: &Path, mode: u32) -> io::Result<()> {
-        match fs::symlink_metadata(path) {
-            Ok(there) if there.is_dir() => return Ok(()),
-            Ok(_) => {
-                let path = path.strip_prefix(self.root).unwrap_or(path).display();
-                return Err(io::Error::other(format!("{path} is not a directory")));
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
-        }
-        // Its owner must be able to look into it and to remove it.
-        DirBuilder::new().mode(mode & 0o777 | 0o700).create(path)?;
-        self.folders.set(self.folders.get() + 1);
-        self.own(path)
-    }
-
-    fn own(&self, path: &Path) -> io::Result<()> {
-        match self.owner {
-            Some(owner) => lchown(path, Some(owner.uid), Some(owner.gid)),
-            None => Ok(()),
-        }
+    fn own(&self, entry: &Entry) -> io::Result<()> {
+        self.owner
+            .map_or(Ok(()), |it| entry.set_owner((it.uid, it.gid)))
     }
 }
 
-/// The parts of a name that stays in its folder.
-fn parts(name: &Path) -> io::Result<Vec<&OsStr>> {
-    let mut parts = Vec::new();
-    for part in name.components() {
-        match part {
-            Component::Normal(part) if parts.is_empty() && part == PRIVATE_DIRECTORY => {
-                let why = format!("'{PRIVATE_DIRECTORY}' is reserved for the agent");
-                return Err(io::Error::other(why));
-            }
-            Component::Normal(part) => parts.push(part),
-            Component::CurDir => {}
-            Component::Prefix(_) | Component::RootDir | Component::ParentDir => {
-                let name = name.display();
-                return Err(io::Error::other(format!(
-                    "{name} points outside the sandbox"
-                )));
-            }
-        }
+/// Refuses a name that is absolute, contains `..`, or is in the agent's private directory.
+fn check(name: &Path) -> io::Result<()> {
+    let mut parts = name.components().filter(|part| *part != Component::CurDir);
+    if parts.clone().next() == Some(Component::Normal(PRIVATE_DIRECTORY.as_ref())) {
+        let why = format!("'{PRIVATE_DIRECTORY}' is reserved for the agent");
+        return Err(io::Error::other(why));
     }
-    Ok(parts)
+    if parts.all(|part| matches!(part, Component::Normal(_))) {
+        return Ok(());
+    }
+    let name = name.display();
+    Err(io::Error::other(format!(
+        "{name} points outside the sandbox"
+    )))
 }

@@ -53,7 +53,7 @@ fn as_layer(archive: &[u8], root: &Path) -> Result<(), String> {
         packed: None,
         plain: &digest_of(archive),
     };
-    let tree = Tree::new(root, &[], None).unwrap();
+    let tree = LayerWriter::new(root, &[], None).unwrap();
     let allowance = Allowance::new(root, Cancel::default());
     unpack(archive, expected, tree, &allowance).map_err(|error| error.to_string())
 }

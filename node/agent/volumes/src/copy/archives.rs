@@ -6,10 +6,10 @@ use std::time::Duration;
 use std::{slice, thread};
 
 use shoal_client::copy::{Pass, Snapshot, Target};
+use shoal_file_tree::remove_read_only_tree;
 
 use super::{Copies, Origin, Quiesce, fail};
 use crate::archive;
-use crate::tree::remove_tree;
 
 /// No task uses the source.
 struct NoWriters;
@@ -82,7 +82,7 @@ impl Copies {
         work: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<()> {
         let stage = self.stage(name)?;
-        remove_tree(&stage.work())?;
+        remove_read_only_tree(&stage.work())?;
         shoal_durable::create_private_directory(&stage.work())?;
         let result = work(&stage.work());
         result.and(stage.remove())

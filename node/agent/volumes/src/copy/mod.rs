@@ -31,6 +31,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use shoal_client::copy::{Failure, Fence, Pass, Progress, Target};
+use shoal_file_tree::remove_read_only_tree;
 
 use self::blocks::{Index, key};
 pub use self::frame::{HEARTBEAT, fail};
@@ -39,7 +40,6 @@ use self::replica::Replica;
 pub use self::restore::Staged;
 pub use self::snapshots::Snapshots;
 use self::stage::Stage;
-use crate::tree::remove_tree;
 use crate::{archive, limits};
 
 /// Relative to the agent's data directory or to the root of a disk.
@@ -255,7 +255,7 @@ impl Copies {
         {
             tracing::warn!(%error, "cannot reuse an earlier copy of a volume");
         }
-        remove_tree(&stage.tree())?;
+        remove_read_only_tree(&stage.tree())?;
         Ok((stage, replica))
     }
 }

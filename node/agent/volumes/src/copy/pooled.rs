@@ -9,6 +9,7 @@ use std::path::Path;
 
 use prost::Message as _;
 use shoal_durable::{create_private, create_private_directory};
+use shoal_file_tree::remove_read_only_tree;
 use shoal_host::clock;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -18,7 +19,7 @@ use super::manifest::{Extent, Listing, Manifest, ROOT, Root};
 use super::pool::{PAGE, POOL, Pool};
 use super::replica::Meter;
 use crate::limits;
-use crate::tree::{Node, remove_tree};
+use crate::tree::Node;
 
 /// A regular file in a pool.
 #[derive(Default)]
@@ -76,7 +77,7 @@ impl Pooled {
     pub fn prepare(directory: &Path, latest: Option<&Path>) -> io::Result<()> {
         let is_new = !Pooled::is_at(directory) || !directory.join(ROOT).exists();
         if is_new {
-            remove_tree(directory)?;
+            remove_read_only_tree(directory)?;
             create_private_directory(directory)?;
             if let Some(latest) = latest.filter(|it| Pooled::is_at(it))
                 && let Err(error) = share(latest, directory)
@@ -109,7 +110,7 @@ impl Pooled {
             );
         }
         if let Err(error) = pooled.save(directory, &mut pool) {
-            remove_tree(directory)?;
+            remove_read_only_tree(directory)?;
             return Err(error);
         }
         pool.mark_clean()

@@ -12,13 +12,14 @@ use std::path::{Path, PathBuf};
 
 use shoal_client::copy::Progress;
 use shoal_durable::{atomic_write, create_private, create_private_directory, sync_folder};
+use shoal_file_tree::remove_read_only_tree;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::blocks::{self, Contents, Index};
 use super::frame::{Frame, Summary, unexpected, verify};
 use super::pooled::Pooled;
 use crate::limits;
-use crate::tree::{Node, Tree, if_present, remove_tree};
+use crate::tree::{Node, VolumeWriter, if_present};
 
 const FILES: &str = "files";
 const INDEX: &str = "index";
@@ -147,7 +148,7 @@ impl Replica {
         let applied = self.apply(from, &mut index, meter);
         if let Err(error) = rustix::fs::syncfs(handle) {
             // The page cache may hold data that the disk lacks.
-            remove_tree(&self.0)?;
+            remove_read_only_tree(&self.0)?;
             return Err(error.into());
         }
         applied.and(self.save(&index))
@@ -252,12 +253,11 @@ impl Replica {
 
     /// Turns a complete replica that is not pooled into the tree at `root`, durably. Without nodes, there is none.
     pub fn build(&self, root: &Path) -> io::Result<()> {
-        remove_tree(root)?;
-        let mut tree = Tree::new(root, root)?;
+        remove_read_only_tree(root)?;
+        let mut tree = VolumeWriter::new(root, root)?;
         let nodes = self.each_node(|node| {
-            tree.add(&node, |path| {
-                fs::rename(self.file(&blocks::key(&node.path)), path)
-            })
+            let source = self.file(&blocks::key(&node.path));
+            tree.add(&node, |entry| entry.move_from(&source))
         })?;
         if nodes == 0 {
             fs::remove_dir(root)?;
@@ -265,6 +265,6 @@ impl Replica {
         } else {
             tree.finish()?;
         }
-        remove_tree(&self.0)
+        remove_read_only_tree(&self.0)
     }
 }

@@ -4,10 +4,11 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
+use shoal_file_tree::remove_read_only_tree;
+
 use super::blocks::Index;
 use super::stage::Stage;
 use super::{Copies, Location, Origin, STAGING, create_staging, pass};
-use crate::tree::remove_tree;
 
 /// Verified directory trees on the disks of their volumes. Dropping it deletes those that were not renamed.
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl Copies {
                 );
             }
             stage.save()?;
-            remove_tree(&stage.work())?;
+            remove_read_only_tree(&stage.work())?;
             stage.replica().check()?;
             staged.0.push(stage);
         }

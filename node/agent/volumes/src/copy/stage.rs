@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use prost::Message as _;
 use shoal_client::copy::{Failure, Fence};
 use shoal_durable::{atomic_write, create_private_directory};
+use shoal_file_tree::remove_read_only_tree;
 
 use super::replica::Replica;
 use crate::limits;
-use crate::tree::{as_path, if_present, remove_tree};
+use crate::tree::{as_path, if_present};
 
 const RECORD: &str = "record";
 pub(super) const WORK: &str = "work";
@@ -111,12 +112,12 @@ impl Stage {
     /// Deletes the data, and refuses every attempt below `attempt`.
     pub fn clear(&mut self, attempt: u64) -> io::Result<()> {
         // This comes first, because the record cannot be saved on a full disk.
-        remove_tree(&self.replica().0)?;
+        remove_read_only_tree(&self.replica().0)?;
         if !self.record.volume.is_empty() {
             (self.record.attempt, self.record.is_complete) = (attempt, false);
             self.save()?;
         }
-        remove_tree(&self.work())
+        remove_read_only_tree(&self.work())
     }
 
     /// Deletes the data, and the record unless it protects a volume.
@@ -126,7 +127,7 @@ impl Stage {
         }
         match as_path(&self.record.volume).try_exists()? {
             true => Ok(()),
-            false => remove_tree(&self.directory),
+            false => remove_read_only_tree(&self.directory),
         }
     }
 }

@@ -147,7 +147,7 @@ impl Rig {
             std::slice::from_ref(&self.volume),
             |trees| {
                 let Some(tree) = &trees[0] else { return Ok(()) };
-                remove_tree(&self.volume.directory)?;
+                shoal_file_tree::remove_read_only_tree(&self.volume.directory)?;
                 fs::rename(tree, &self.volume.directory)
             },
         )
@@ -458,5 +458,5 @@ fn an_export_can_be_imported_and_leaves_no_staging() {
     expected.values_mut().for_each(|it| it.0.modified_nanos = 0);
     assert_eq!(state(to), expected);
     assert_eq!(fs::read_dir(&rig.copies.staging).unwrap().count(), 0);
-    remove_tree(rig.home.path()).unwrap();
+    shoal_file_tree::remove_read_only_tree(rig.home.path()).unwrap();
 }

@@ -193,7 +193,7 @@ fn snapshots_of_whole_files_are_restored_and_exported_like_pooled_ones() {
     rig.file("sparse").write_all_at(b"end", 100_000).unwrap();
     rig.snapshot(1);
     // The form of 0.3.0.
-    remove_tree(&rig.held(1)).unwrap();
+    shoal_file_tree::remove_read_only_tree(&rig.held(1)).unwrap();
     rig.origin.copy_to(&Replica(rig.held(1)), None).unwrap();
     rig.snapshot(2);
     for number in [1, 2] {
