@@ -62,8 +62,6 @@ pub const OUTBOX_PAUSE: Duration = Duration::from_millis(20);
 pub const OUTBOX_MESSAGES: usize = 1_024;
 /// The longest time that the state machine sleeps.
 pub const MACHINE_SLEEP: Duration = Duration::from_secs(1);
-/// Requests queued for the disk. Full: the state machine waits.
-pub const DISK_REQUESTS: usize = 256;
 /// Peers that forward commands without being masters. More: they get no replies.
 pub const GUESTS: usize = 16;
 

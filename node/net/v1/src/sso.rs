@@ -16,8 +16,6 @@ use shoal_http::query::encode;
 
 use crate::tokens::CreatedToken;
 
-/// `GET` returns the [`SignInOptions`].
-pub const OPTIONS_PATH: &str = "/shoal/v1/sso/options";
 /// `POST` takes a [`CodeStart`] and returns a [`CodeFlow`].
 pub const CODE_START_PATH: &str = "/shoal/v1/sso/code/start";
 /// `POST` takes a [`CodeFinish`] and returns a [`CreatedToken`].

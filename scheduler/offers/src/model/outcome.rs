@@ -129,11 +129,3 @@ pub fn encode_result(result: &Result<Outcome, Refusal>) -> Bytes {
     shoal_ledger::hash::append_postcard(result, &mut out);
     Bytes::from(out)
 }
-
-/// Reads what [`encode_result`] wrote.
-///
-/// # Errors
-/// [`Refusal::Malformed`] where the bytes are of a newer version.
-pub fn decode_result(bytes: &Bytes) -> Result<Outcome, Refusal> {
-    postcard::from_bytes::<Result<Outcome, Refusal>>(bytes).unwrap_or(Err(Refusal::Malformed))
-}

@@ -12,8 +12,6 @@ pub const FETCHED_FILES: u64 = 1_000_000;
 pub const FETCH_TIME: Duration = Duration::from_secs(3600);
 /// Attempts to download a file whose transfer is interrupted. Progress resets the count. Ours.
 pub const FETCH_TRIES: u32 = 3;
-/// The first pause between download attempts. It doubles. Ours.
-pub const FETCH_BACKOFF: Duration = Duration::from_millis(500);
 /// How often a task checks whether another task has finished fetching the same file. Ours.
 pub const FETCH_POLL: Duration = Duration::from_millis(20);
 /// Layers of compression around an archive. More: it is refused. A server's `Content-Encoding` can add a second one.
