@@ -1,4 +1,4 @@
-//! The command line: every command and flag, with its default. What a command does is elsewhere.
+//! The flags and value parsers of the commands that do not define theirs in their own module.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

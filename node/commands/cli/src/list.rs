@@ -32,7 +32,7 @@ pub fn leader(client: &Client, form: OutputForm) -> Result<(), Failure> {
     }
 }
 
-/// A path with those parameters that were given.
+/// Appends the query parameters that have a value to a path.
 pub fn filtered(path: &str, parameters: &[(&str, &Option<String>)]) -> String {
     let given = parameters.iter().filter_map(|(name, value)| {
         let value = value.as_deref()?;

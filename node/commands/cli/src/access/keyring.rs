@@ -1,4 +1,4 @@
-//! `shoal keyring`: the keys that seal the gossip, of all members at once.
+//! `shoal keyring`: manages the gossip encryption keys of all members at once.
 
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ use crate::response::{read, to_json};
 /// `shoal keyring`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn run(
     target: &Target,
     form: OutputForm,
@@ -50,7 +50,7 @@ fn generate(form: OutputForm) -> Result<(), Failure> {
     }
 }
 
-/// A key from standard input, since whoever lists processes sees arguments.
+/// Reads a key from standard input, because arguments are visible in the process list.
 fn read_key() -> Result<String, Failure> {
     let wrong = |why: String| {
         Failure::new(
@@ -65,7 +65,7 @@ fn read_key() -> Result<String, Failure> {
     Ok(key_text::secret(&key))
 }
 
-/// Shows what the members say; the code is 1 unless all did what was asked.
+/// Prints the members' responses. The exit code is 1 unless all members succeeded.
 fn show(form: OutputForm, document: &Value) -> Result<ExitCode, Failure> {
     let columns: [ColumnOf<KeyUsage>; 3] = [
         ColumnOf::new("ID", |row| row.id.clone()),

@@ -1,4 +1,4 @@
-//! `shoal maintenance`: when machines are away, and taking them down and up.
+//! `shoal maintenance`: schedules, starts and ends the maintenance of machines.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub struct ScheduleFlags {
     pub machine: String,
 }
 
-/// The other commands.
+/// `shoal maintenance cancel`, `down` and `up`.
 #[derive(Args, Clone, Debug)]
 pub struct MachineFlags {
     /// The machine's hostname or address, or the id or name of an agent on it.
@@ -58,7 +58,7 @@ pub struct MachineFlags {
 /// `shoal maintenance`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn run(
     client: &Client,
     form: OutputForm,

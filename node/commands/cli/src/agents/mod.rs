@@ -1,4 +1,5 @@
-//! The commands about agents: the list, `gone`, `cordon`, `undrain`.
+//! The commands for agents, sites, drains and maintenance. `shoal agents`, `gone`, `cordon` and
+//! `undrain` are in this file.
 
 pub mod drain;
 pub mod flags;
@@ -30,7 +31,7 @@ use crate::response::{parse, read, to_json};
 /// `shoal agents`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<(), Failure> {
     if flags.gone {
         return list_gone(client, form);
@@ -113,8 +114,7 @@ fn standing(row: &AgentSummary) -> String {
 
 /// `shoal gone`.
 ///
-/// # Errors
-/// What the API says; that it is not confirmed.
+/// The API refuses, or the user does not confirm.
 pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), Failure> {
     if flags.review.ends(
         client,
@@ -147,7 +147,7 @@ pub fn cordon(client: &Client, form: OutputForm, agent: &str) -> Result<(), Fail
 /// `shoal undrain`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn undrain(client: &Client, form: OutputForm, flags: &UndrainFlags) -> Result<(), Failure> {
     let document = order(client, &flags.agent, "reactivate", &PlainAgentOrder {})?;
     let OrderedAgent { agent, .. } = read(&document)?;
@@ -168,7 +168,7 @@ pub(crate) fn order_path(agent: &str, verb: &str) -> String {
     format!("{PATH}/{}/{verb}", encode(agent))
 }
 
-/// Asks whoever sits at the terminal for the agent's name, so that nobody loses one by a habit.
+/// Asks the user to type the agent's name, so that a habitual "yes" cannot remove an agent.
 pub(crate) fn confirmed(
     client: &Client,
     agent: &str,

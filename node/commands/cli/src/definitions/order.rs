@@ -8,10 +8,9 @@ use shoal_host::failure::{Exit, Failure};
 
 use crate::output::text_at;
 
-/// Definitions in an order in which jobs come after those that they wait for.
+/// Sorts definitions so that each job follows its parents.
 ///
-/// # Errors
-/// Some wait for each other.
+/// The dependencies form a cycle.
 pub fn parents_first<T: Borrow<Value>>(mut open: Vec<T>) -> Result<Vec<T>, Failure> {
     let mut sorted = Vec::with_capacity(open.len());
     while !open.is_empty() {
@@ -37,7 +36,8 @@ pub fn parents_first<T: Borrow<Value>>(mut open: Vec<T>) -> Result<Vec<T>, Failu
     Ok(sorted)
 }
 
-/// The way from a job over those that wait for it back to itself. Each of these jobs waits for one of them.
+/// Finds a dependency cycle, listed from parent to child. Each of `jobs` must have a parent among
+/// them.
 fn circle<'a>(jobs: impl Iterator<Item = &'a Value>) -> Vec<String> {
     let parents: BTreeMap<String, &Value> = jobs
         .map(|job| (text_at(job, "/name"), &job["parents"]))

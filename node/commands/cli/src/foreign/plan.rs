@@ -121,7 +121,7 @@ fn with_group<T>(document: &Value, read: impl FnOnce(GroupUpdate<'_>) -> T) -> R
     Ok(read(update))
 }
 
-/// The services that a document removes, as they are: a group has no others than those in it.
+/// The current definitions of the services that a group's document omits, and therefore removes.
 fn removed_by(client: &Client, document: &Value) -> Result<Vec<Value>, Failure> {
     if !is_group(document) {
         return Ok(Vec::new());
@@ -223,11 +223,11 @@ fn wrong(id: &str, why: &str) -> Failure {
     Failure::new(Exit::Usage, format!("{id}: {why}"), "")
 }
 
-/// The instances of a service, which are not those of its definition where a deployment was ended before it was done.
+/// The actual instances of a service. They differ from its definition after a cancelled deployment.
 #[derive(Clone, Copy, Debug, Default)]
 struct Kept {
     instances: u64,
-    /// So many of them are of an earlier definition.
+    /// How many of them run an earlier definition.
     old: u64,
 }
 
@@ -256,7 +256,7 @@ fn task_labels(labels: Option<&Value>) -> Vec<(&String, &Value)> {
     all.filter(|(name, _)| replaces_instances(name)).collect()
 }
 
-/// What becomes of one service.
+/// The planned change to one service.
 fn planned(app: &App, now: Option<&Value>, kept: Kept) -> Value {
     let (id, count) = (app.id.as_str(), u64::from(app.spec.instances));
     let Some(now) = now else {
@@ -306,7 +306,8 @@ mod tests {
         let told = |wanted: Value| told_of(&wanted, 2, 0);
         let pair = |a: &str, b: &str| (a.to_owned(), b.to_owned());
         let same = json!({ "id": "/a", "cmd": "x", "instances": 2 });
-        // A deployment was ended before it came to the second instance, or before it had replaced the first.
+        // A deployment was cancelled before it started the second instance, or before it replaced
+        // the first.
         assert_eq!(told_of(&same, 1, 0), pair("", "from 1 to 2"));
         assert_eq!(
             told_of(&same, 2, 1),

@@ -1,6 +1,6 @@
-//! `shoal reserve`, `shoal unreserve` and `shoal volumes`: what agents' resources are reserved for.
+//! `shoal reserve`, `shoal unreserve` and `shoal volumes`: manage the reservations on agents.
 //!
-//! They ask a master's operator API of Mesos, which changes them in one step or not at all.
+//! They call a master's Mesos operator API, which applies each change atomically.
 
 use serde_json::{Value, json};
 use shoal_api::Resources;
@@ -21,13 +21,13 @@ use crate::{response, storage::named_volumes};
 /// `shoal reserve`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn reserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Result<(), Failure> {
     let agent = Agent::named(client, &flags.agent)?;
     let mut resources = read(&flags.resources)?;
     for resource in &mut resources {
         let mut reservation = json!({ "type": "DYNAMIC", "role": flags.role });
-        // A master holds those who prove who they are to it.
+        // The master requires the reservation to name the authenticated principal.
         if let Some(principal) = flags.principal.as_deref().or(speaker()) {
             reservation["principal"] = json!(principal);
         }
@@ -36,7 +36,7 @@ pub fn reserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Resul
     let changed = agent.change(client, "RESERVE_RESOURCES", "resources", &resources);
     changed.map_err(
         |failure| match failure.code == ErrorCode::InsufficientResources {
-            // The API's words begin with all that the agent has.
+            // The API's message starts with a list of all the agent's resources.
             true => Failure {
                 error: format!(
                     "agent {} does not have enough free resources: {}",
@@ -57,8 +57,7 @@ pub fn reserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Resul
 
 /// `shoal unreserve`.
 ///
-/// # Errors
-/// What the API says; the agent has no such reservation.
+/// The API refuses, or the agent has no such reservation.
 pub fn unreserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Result<(), Failure> {
     let agent = Agent::named(client, &flags.agent)?;
     let mut resources = read(&flags.resources)?;
@@ -104,7 +103,7 @@ pub fn unreserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Res
 /// `shoal volumes`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn volumes(
     client: &Client,
     form: OutputForm,
@@ -230,7 +229,7 @@ fn destroy(client: &Client, form: OutputForm, flags: &DestroyVolumeFlags) -> Res
     confirm(form, &document, &line)
 }
 
-/// For whom a resource is reserved.
+/// The role for which a resource is reserved.
 fn role_of(resource: &Value) -> &str {
     let top = resource["reservations"]
         .as_array()
@@ -238,7 +237,7 @@ fn role_of(resource: &Value) -> &str {
     top.and_then(|top| top["role"].as_str()).unwrap_or_default()
 }
 
-/// Resources as Mesos' JSON has them.
+/// Parses resources into Mesos' JSON form.
 fn read(text: &str) -> Result<Vec<Value>, Failure> {
     let wrong = |why: String| {
         Failure::new(
@@ -272,7 +271,7 @@ impl Agent {
         Ok(agents.collect())
     }
 
-    /// By its id, or its name.
+    /// Finds an agent by its id or name.
     fn named(client: &Client, name: &str) -> Result<Agent, Failure> {
         let mut all = Agent::all(client)?;
         all.retain(|agent| agent.id == name || agent.name == name);
@@ -287,7 +286,7 @@ impl Agent {
         }
     }
 
-    /// Its reserved resources, volumes among them.
+    /// Its reserved resources, including volumes.
     fn reserved(&self, client: &Client) -> Result<Vec<Value>, Failure> {
         let document = client.get(&format!("/slaves?slave_id={}", encode(&self.id)))?;
         if document.pointer("/slaves/0").is_none() {
@@ -303,7 +302,7 @@ impl Agent {
         let roles = document.pointer("/slaves/0/reserved_resources_full");
         let roles = roles.and_then(Value::as_object).into_iter().flatten();
         let lists = roles.filter_map(|(_, list)| list.as_array());
-        // Listings say each reservation twice, in the old form and the new.
+        // A listing has each reservation in both the old and the new format.
         let modern = |resource: &Value| {
             let mut resource = resource.clone();
             if let Some(fields) = resource.as_object_mut() {

@@ -30,7 +30,7 @@ use crate::output::{
 };
 use crate::response::{parse, read, to_json};
 
-/// What is done with jobs.
+/// `shoal job`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum JobCommand {
     /// List jobs; the same as `shoal jobs`.
@@ -63,7 +63,7 @@ pub enum JobCommand {
     Resume,
 }
 
-/// The other commands.
+/// The argument of the subcommands that take only a job's name.
 #[derive(Args, Clone, Debug)]
 pub struct JobFlags {
     /// The name of the job.
@@ -124,7 +124,7 @@ pub struct GraphFlags {
     pub form: GraphForm,
 }
 
-/// How a graph is written.
+/// The output format of `shoal job graph`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum GraphForm {
     /// One line for each job, then one for each dependency.
@@ -353,8 +353,8 @@ fn start_after(
     (old.next.map(Timestamp::from_seconds), old.left)
 }
 
-/// What `shoal apply` would make of a job, and when it would be due from now on.
-/// `outcome` is known for a native job.
+/// The change that `shoal apply` would make to a job, and its upcoming times. `outcome` is known
+/// for a native job.
 pub(crate) fn planned(
     client: &Client,
     one: &Definition,
@@ -398,7 +398,7 @@ pub(crate) fn planned(
     Ok(plan)
 }
 
-/// The same for people.
+/// Formats the result of `planned` as text.
 pub fn tell(planned: &Value) -> String {
     let name = text_at(planned, "/job");
     let changes = match planned["changes"].as_str() {
@@ -425,7 +425,7 @@ pub fn tell(planned: &Value) -> String {
 /// `shoal jobs`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn jobs(client: &Client, form: OutputForm) -> Result<(), Failure> {
     if form == OutputForm::Json {
         let JobList { paused, .. } = parse(client.get("/shoal/v1/jobs?limit=0")?)?;

@@ -1,7 +1,7 @@
-//! `shoal run`: creates a run, copies what its tasks write, and ends with them.
+//! `shoal run`: creates a run, streams the output of its tasks, and exits when they have ended.
 //!
-//! The cluster is asked on threads of their own, so that a question without an answer keeps no signal
-//! waiting. What deliberately does not live here: how one file of a task is read.
+//! Requests run on separate threads, so that a slow response cannot delay the handling of a signal.
+//! `task_log` reads the log files.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -26,7 +26,7 @@ use crate::response::{parse, to_json};
 use crate::task_log::{Log, Piece};
 use crate::tasks::exec::as_run;
 
-/// What a shell gives for a program that is ended by the signal of a pipe without a reader.
+/// The exit code of a process that SIGPIPE killed.
 const BROKEN_PIPE: u8 = 128 + 13;
 
 /// One task of a run, as this command follows it.
@@ -36,7 +36,7 @@ struct Follow {
     out: Log,
     err: Log,
     started: bool,
-    /// Terminal state seen; what is left is output.
+    /// The terminal state, once it is seen. Output may remain to be copied.
     ended: Option<RunSlot>,
     copied: bool,
 }
@@ -54,7 +54,7 @@ impl Follow {
     }
 }
 
-/// `shoal run`: creates the run, copies its output, gives its exit code.
+/// `shoal run`: creates the run, copies its output, and returns its exit code.
 ///
 /// # Errors
 /// [`Exit::RunFailed`] if Shoal failed; a bad request keeps [`Exit::Usage`].
@@ -81,7 +81,7 @@ pub fn run(client: &Client, form: OutputForm, flags: &RunFlags) -> Result<u8, Fa
         true => runtime.block_on(attend(client, wanted)),
         false => runtime.block_on(attend_one_off(client, form, flags)),
     };
-    // A question that still waits for its answer must not hold up the end.
+    // A pending request must not delay the exit.
     runtime.shutdown_background();
     outcome.map_err(as_run)
 }
@@ -91,7 +91,7 @@ fn request(flags: &RunFlags) -> NewRun {
         let program = flags.command.first().or(flags.image.as_ref());
         let program = program.and_then(|program| program.rsplit('/').next());
         let program = program.unwrap_or_default();
-        // What stands behind these in the name of an image is its tag or digest.
+        // In an image name, these characters precede the tag or the digest.
         let program = program.split([':', '@']).next().unwrap_or_default();
         let safe = program
             .chars()
@@ -136,19 +136,19 @@ fn secrets(flags: &RunFlags) -> Vec<RunSecret> {
     variables.chain(files).collect()
 }
 
-/// What the user wants of a run that goes on.
+/// A signal that asks to stop the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wish {
-    /// Ctrl-C: end the tasks; once more: end this command.
+    /// SIGINT. The first kills the tasks, and the second ends this command.
     Interrupt,
-    /// TERM: the same.
+    /// SIGTERM, which is handled like SIGINT.
     Terminate,
-    /// The terminal is gone: end both.
+    /// SIGHUP: kills the tasks and ends this command.
     HungUp,
 }
 
 impl Wish {
-    /// What a shell gives for a program that is ended by such a signal.
+    /// The exit code of a process that this signal killed.
     fn code(self) -> u8 {
         match self {
             Wish::HungUp => 128 + 1,
@@ -158,11 +158,11 @@ impl Wish {
     }
 }
 
-/// The signals that tell wishes.
+/// The streams of the handled signals.
 struct Signals {
     interrupt: Signal,
     terminate: Signal,
-    /// None where it is ignored, as `nohup` wants it.
+    /// `None` if SIGHUP is ignored, as under `nohup`.
     hang_up: Option<Signal>,
 }
 
@@ -206,7 +206,7 @@ fn is_ignored(kind: SignalKind) -> bool {
     mask.is_some_and(|mask| mask >> (kind.as_raw_value() - 1) & 1 == 1)
 }
 
-/// Creates a run and stays with it until its tasks have ended, or the user wants no more of it.
+/// Creates a run, and follows it until its tasks have ended or the user aborts.
 async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
     let mut signals = Signals::listen()?;
     let asked = client.clone();
@@ -228,7 +228,7 @@ async fn attend(client: &Client, wanted: Value) -> Result<u8, Failure> {
     let CreatedRun { run, tasks } = parse(created)?;
     let path = format!("/shoal/v1/runs/{run}");
     let follow = tasks.iter().map(|task| Follow::new(task)).collect();
-    // What this command ends with if its tasks end before they begin, as was wanted.
+    // The exit code to use if a signal has the tasks killed before they start.
     let wanted: Arc<OnceLock<u8>> = Arc::default();
     let (asked, at, code) = (client.clone(), path.clone(), Arc::clone(&wanted));
     let mut ended = spawn_blocking(move || follow_run(&asked, &at, follow, &code));
@@ -311,8 +311,7 @@ fn given_up(tasks: &[String]) -> Failure {
     Failure::new(Exit::RunFailed, error, hint)
 }
 
-/// Tells a run to end, until a master has heard it. To say it twice does no harm, so that no master is
-/// waited for long.
+/// Asks the masters in turn to kill a run. The request is idempotent, so its timeout is short.
 fn end(client: &Client, path: &str) -> Result<(), Failure> {
     let mut patience = Patience::default();
     loop {
@@ -326,7 +325,7 @@ fn end(client: &Client, path: &str) -> Result<(), Failure> {
     }
 }
 
-/// Copies what the tasks write until all have ended; gives the exit code.
+/// Copies the output of the tasks until all have ended, and returns the exit code.
 fn follow_run(
     client: &Client,
     path: &str,
@@ -339,7 +338,7 @@ fn follow_run(
     loop {
         let mut unwritable = None;
         let looked = advance(client, path, &mut tasks, &mut unwritable);
-        // Who wrote this into a pipe of a shell would have been ended, too.
+        // A local process would also be killed if its output pipe closed.
         if let Some(error) = unwritable {
             end(client, path)?;
             return match error.kind() {
@@ -364,7 +363,7 @@ fn follow_run(
     }
 }
 
-/// What is said when a run does not begin, once.
+/// Prints one notice if the tasks of a run are slow to start.
 #[derive(Debug)]
 struct Word {
     due: Option<Instant>,
@@ -393,7 +392,7 @@ impl Word {
     }
 }
 
-/// How long answers have failed; a cluster that changes its leader is not given up on.
+/// Tracks how long requests have failed, so that the command survives a leader election.
 #[derive(Debug, Default)]
 struct Patience {
     since: Option<Instant>,
@@ -420,7 +419,7 @@ impl Patience {
     }
 }
 
-/// Looks at the run once and copies what its tasks wrote; true if anything changed.
+/// Polls the run once, and copies the new output of its tasks. Returns whether anything changed.
 fn advance(
     client: &Client,
     path: &str,
@@ -489,8 +488,8 @@ fn copy_output(
     Ok(progress)
 }
 
-/// The first code that is not zero. A task that never ran has none: its end was `wanted`, with that code, or
-/// it is 125 and a word about it.
+/// The first nonzero exit code. A task without a code counts as `wanted` if the user had it killed.
+/// Otherwise it counts as 125, and its state is printed.
 fn exit_code(tasks: &[Follow], wanted: Option<u8>) -> u8 {
     let mut code = 0;
     for task in tasks {

@@ -1,4 +1,4 @@
-//! `shoal job show`, and what runs of a job wrote last.
+//! `shoal job show`, and the last output of a job's runs.
 
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
@@ -14,7 +14,7 @@ use crate::response::read;
 /// `shoal job show`.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn show(client: &Client, form: OutputForm, job: &str) -> Result<(), Failure> {
     let mut document = client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(job)))?;
     if form == OutputForm::Json {
@@ -83,7 +83,7 @@ fn describe(history: &JobHistory, definition: &Job, schedule: Option<&str>) -> S
     text
 }
 
-/// An agent that runs a job by itself, and what is wrong with that.
+/// Describes an agent that schedules a job locally, and its problems.
 fn on_agent(agent: &JobAgent) -> String {
     let name = agent.host.as_ref().unwrap_or(&agent.agent);
     match (agent.state.as_str(), &agent.problem) {
@@ -94,7 +94,7 @@ fn on_agent(agent: &JobAgent) -> String {
     }
 }
 
-/// What runs wrote last, each with how to see all of it.
+/// The last output of each run, with the command that prints all of it.
 pub fn wrote(runs: &[JobRun]) -> String {
     let mut text = String::new();
     for run in runs {
@@ -110,7 +110,7 @@ pub fn wrote(runs: &[JobRun]) -> String {
             let flag = if file == "stderr" { "--stderr " } else { "" };
             text += &format!("shoal logs {flag}'{}'\n", printable(task));
             for line in tail.end.lines() {
-                // An empty line stays one.
+                // An empty line gets no indentation.
                 if !line.is_empty() {
                     text += &format!("  {}", printable(line));
                 }

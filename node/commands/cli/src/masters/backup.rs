@@ -1,5 +1,5 @@
-//! `shoal backup`: the ledger of a running cluster, streamed into a file that is checked and durable
-//! before it has its name.
+//! `shoal backup`: downloads the ledger of a running cluster. The file gets its final name only
+//! after it is verified and synced.
 
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -21,8 +21,7 @@ use crate::response::read;
 
 /// Takes a backup.
 ///
-/// # Errors
-/// What the API says, or the file system; then there is no file of that name.
+/// The API refuses, or disk IO failed. No file is created then.
 pub fn run(client: &Client, form: OutputForm, flags: &BackupFlags) -> Result<(), Failure> {
     let file = match (&flags.file, &flags.command) {
         (Some(file), None) => file,
@@ -99,12 +98,12 @@ pub fn store(client: &Client, file: &Path) -> Result<Backup, Failure> {
     let backup = match stored {
         Ok(backup) => backup,
         Err(failure) => {
-            // What is left of it is of no use; if it cannot be removed, its name says what it is.
+            // The partial file is useless. If it cannot be removed, its name marks it as partial.
             let _ = std::fs::remove_file(&partial);
             return Err(failure);
         }
     };
-    // A link does not replace what somebody else put there meanwhile.
+    // Unlike a rename, a link never replaces a file that another process has created meanwhile.
     let named = std::fs::hard_link(&partial, file).and_then(|()| std::fs::remove_file(&partial));
     named
         .and_then(|()| shoal_portable::sync_directory(folder_of(file)))

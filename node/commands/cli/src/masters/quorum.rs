@@ -1,4 +1,4 @@
-//! `shoal quorum`: who votes, and what an operator does about it.
+//! `shoal quorum`: lists and changes the voting masters.
 
 use serde_json::Value;
 use shoal_client::client::Client;
@@ -30,7 +30,7 @@ const COLUMNS: [ColumnOf<QuorumMaster>; 8] = [
 /// `shoal quorum`. The node's binary runs `recover` and `reset` itself.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result<(), Failure> {
     let client = || target.client();
     let change = |verb: &str, master: Option<&String>| {
@@ -62,7 +62,8 @@ pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result
     }
 }
 
-/// Without a leader it fails, but people are shown what a master knew last: they need it most then.
+/// Without a leader this fails, but it still prints a master's last known state to help the
+/// diagnosis.
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let print =
         |document: &Value| print_rows(form, document, &read::<Quorum>(document)?.masters, &COLUMNS);
@@ -81,8 +82,8 @@ fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     Err(failure)
 }
 
-/// The quorum as its leader sees it, who alone knows how much of the log the others have; as the master that was
-/// asked does if the leader does not answer.
+/// Fetches the quorum from the leader, because only the leader knows the replication progress.
+/// Falls back to the contacted master's view if the leader does not answer.
 fn quorum(client: &Client) -> Result<Value, Failure> {
     let document = client.get("/shoal/v1/quorum")?;
     // Behind a proxy, the leader's own address has no TLS, and would get the credentials in the clear.
@@ -94,7 +95,7 @@ fn quorum(client: &Client) -> Result<Value, Failure> {
     Ok(asked.unwrap_or(document))
 }
 
-/// Where the leader is, if it is another than the master that gave this answer.
+/// The leader's address, unless the leader itself sent this response.
 fn leader_to_ask(quorum: Quorum) -> Option<String> {
     if quorum.masters.iter().any(|row| row.matched.is_some()) {
         return None;
@@ -103,7 +104,7 @@ fn leader_to_ask(quorum: Quorum) -> Option<String> {
     rows.find(|row| row.role == "leader")?.http
 }
 
-/// Asks whoever sits at the terminal.
+/// Asks the user at the terminal for confirmation.
 fn confirmed(client: &Client, master: &str) -> Result<(), Failure> {
     let follows = "it loses its vote permanently, and can return only as a new master";
     ask::need_terminal(&format!("removing master '{master}'"), follows)?;

@@ -1,4 +1,4 @@
-//! The commands about members, and what is told and asked among them.
+//! The gossip commands: membership, tags, user events and queries.
 
 pub mod flags;
 mod stream;
@@ -25,13 +25,13 @@ use crate::output::{
 use crate::response::{read, to_json};
 use stream::monitor;
 
-/// Silent members that are named in an error.
+/// How many unresponsive members an error names.
 const NAMED: usize = 8;
 
-/// Carries out a command about members.
+/// Runs a gossip command.
 ///
 /// # Errors
-/// What the API says.
+/// The API refuses.
 pub fn run(client: &Client, form: OutputForm, command: &MembersCommand) -> Result<(), Failure> {
     match command {
         MembersCommand::Members(flags) => members(client, form, flags),
@@ -80,7 +80,7 @@ fn members(client: &Client, form: OutputForm, flags: &MembersFlags) -> Result<()
     print_rows(form, &document, &list.members, &columns)
 }
 
-/// A member's name, and whether another one keeps it.
+/// A member's name, marked as taken if another member owns it.
 fn name_of(row: &ListedMember) -> String {
     let name = optional(row.member.name.as_ref());
     match row.name_taken_by {
@@ -187,7 +187,7 @@ fn event(client: &Client, form: OutputForm, flags: &EventFlags) -> Result<(), Fa
     )
 }
 
-/// `shoal query`. Its end is that of no answer if nobody answered.
+/// `shoal query`. It succeeds even if no member responds.
 fn query(client: &Client, form: OutputForm, flags: &QueryFlags) -> Result<(), Failure> {
     let tags: BTreeMap<String, String> = flags.tag.iter().cloned().collect();
     if tags.len() < flags.tag.len() {
@@ -246,7 +246,7 @@ fn reachability(client: &Client, form: OutputForm, flags: &WaitFlags) -> Result<
     }
 }
 
-/// The first few of many, and how many more there are.
+/// Joins the first names, and counts the rest.
 pub(super) fn some_of(names: &[String]) -> String {
     let (first, rest) = names.split_at(names.len().min(NAMED));
     let first = first.join(", ");

@@ -1,4 +1,4 @@
-//! `shoal monitor`: what happens among the members and what the node logs, line by line.
+//! `shoal monitor`: streams membership events and the node's log.
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
@@ -8,10 +8,9 @@ use shoal_v1::member_events::{GossipDetails, GossipEvent};
 use crate::members::flags::MonitorFlags;
 use crate::output::{OutputForm, calendar, optional, print_line, printable};
 
-/// Prints until the node ends, or the reader goes away.
+/// Prints until the node stops or standard output is closed.
 ///
-/// # Errors
-/// What the API says, or that the stream broke off.
+/// The API refuses, or the stream breaks.
 pub fn monitor(client: &Client, form: OutputForm, flags: &MonitorFlags) -> Result<(), Failure> {
     let path = format!("/shoal/v1/members/stream?log={}", encode(&flags.log_level));
     let mut stream = client.follow(&path, None)?;

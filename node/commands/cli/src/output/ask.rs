@@ -1,13 +1,13 @@
-//! What cannot be taken back is asked about first, at a terminal, or confirmed by `--yes`.
+//! Confirmation prompts for irreversible actions. `--yes` skips them.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use shoal_host::failure::{Exit, Failure};
 
-/// Looks whether there is anybody to ask; `what` is to be confirmed, and `follows` is what comes of it.
+/// Checks that there is a terminal to prompt on. `what` names the action, and `follows` its
+/// consequence.
 ///
-/// # Errors
-/// [`Exit::Usage`] if there is not.
+/// [`Exit::Usage`] if there is no terminal.
 pub fn need_terminal(what: &str, follows: &str) -> Result<(), Failure> {
     if io::stdin().is_terminal() {
         return Ok(());
@@ -17,13 +17,12 @@ pub fn need_terminal(what: &str, follows: &str) -> Result<(), Failure> {
     Err(Failure::new(Exit::Usage, error, hint))
 }
 
-/// Asks a question whose only good answer is this word.
+/// Prints a question, and requires `word` as the answer.
 ///
-/// # Errors
-/// [`Exit::Failed`] if the answer is another one.
+/// [`Exit::Failed`] for any other answer.
 pub fn ask(question: &str, word: &str) -> Result<(), Failure> {
     let mut line = String::new();
-    // Who sees no question gives no answer.
+    // If the prompt cannot be written, no answer is read.
     let read = write!(io::stderr(), "{question}")
         .and_then(|()| io::stderr().flush())
         .and_then(|()| io::stdin().lock().read_line(&mut line));

@@ -1,4 +1,4 @@
-//! How results look: a table with columns for people, or the API's JSON as it came.
+//! Prints results, as a table or as the API's unchanged JSON.
 
 pub mod ask;
 pub(crate) mod page;
@@ -90,7 +90,7 @@ pub fn print_json(document: &Value) -> Result<(), Failure> {
     print_text(&text)
 }
 
-/// Prints a text as it is; a reader that has gone away is no failure.
+/// Prints a string unchanged. A broken pipe is not an error.
 ///
 /// # Errors
 /// [`Exit::Failed`] if standard output cannot be written.
@@ -107,8 +107,8 @@ pub fn print_text(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// Tells people a line or more on standard error; where nobody reads it, nothing is lost. It may quote what was typed,
-/// or what others sent.
+/// Prints a message to standard error, and ignores write errors. The message may quote untrusted
+/// input.
 pub fn say(text: impl fmt::Display) {
     let _unread = writeln!(io::stderr(), "{}", escaped(&text.to_string()));
 }
@@ -131,7 +131,7 @@ pub fn note(code: Code, message: impl Into<String>) {
     report([Warning::note(code, message)]);
 }
 
-/// A text whose lines stay as they are, but for what steers a terminal.
+/// Escapes the control characters of a string, except newlines and tabs.
 pub fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -144,7 +144,7 @@ pub fn escaped(text: &str) -> String {
     out
 }
 
-/// Prints a line of a stream; false if the reader has gone away and nothing more is wanted.
+/// Prints one line of a stream. Returns false after a broken pipe.
 ///
 /// # Errors
 /// [`Exit::Failed`] if standard output cannot be written.
@@ -161,7 +161,7 @@ pub fn print_line(line: &str) -> Result<bool, Failure> {
     }
 }
 
-/// Seconds of the calendar as `2026-01-31T13:05:09.250Z`; empty if there are none.
+/// Formats a Unix time as `2026-01-31T13:05:09.250Z`, and `None` as an empty string.
 pub fn calendar(seconds: Option<f64>) -> String {
     let Some(seconds) = seconds.filter(|seconds| (0.0..253_402_300_800.0).contains(seconds)) else {
         return String::new();
@@ -195,7 +195,8 @@ pub fn calendar(seconds: Option<f64>) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
 }
 
-/// The text at a path of keys; numbers and flags as text, anything else empty.
+/// The value at a JSON pointer as a string. It is empty unless the value is a string, a number or a
+/// boolean.
 pub fn text_at(row: &Value, pointer: &str) -> String {
     match row.pointer(pointer) {
         Some(Value::String(text)) => text.clone(),
@@ -205,8 +206,8 @@ pub fn text_at(row: &Value, pointer: &str) -> String {
     }
 }
 
-/// Resources summed by name, for whomever they are reserved and whatever volumes are on them; `text` is as the API has it,
-/// and stays so if it makes no sense.
+/// Sums resources by name, ignoring reservations and volumes. `text` is in the API's format, and is
+/// returned unchanged if it cannot be parsed.
 pub fn sums(text: &str) -> String {
     let (mut depth, mut in_value) = (0_u32, false);
     let mut plain = String::with_capacity(text.len());
@@ -217,7 +218,7 @@ pub fn sums(text: &str) -> String {
             ';' if depth == 0 => in_value = false,
             _ => {}
         }
-        // Terms stand between name and value.
+        // Skips the reservations and volumes between a name and its value.
         if depth == 0 || in_value {
             plain.push(c);
         }
@@ -228,7 +229,7 @@ pub fn sums(text: &str) -> String {
     Resources::parse(&plain).map_or_else(|_| text.to_owned(), |sums| sums.to_string())
 }
 
-/// Rows below headings, in columns as wide as what is in them.
+/// Formats rows below their headings. Each column is as wide as its widest cell.
 pub fn table<Row>(rows: &[Row], columns: &[ColumnOf<Row>]) -> String {
     let mut lines: Vec<Vec<String>> = vec![columns.iter().map(|c| c.heading.to_owned()).collect()];
     for row in rows {
@@ -258,7 +259,7 @@ pub fn table<Row>(rows: &[Row], columns: &[ColumnOf<Row>]) -> String {
     text
 }
 
-/// A text on one line: what steers a terminal becomes `?`, nothing becomes `-`.
+/// Makes a cell safe to print on one line: control characters become `?`, and an empty cell `-`.
 pub fn printable(cell: &str) -> String {
     if cell.is_empty() {
         return "-".to_owned();

@@ -1,4 +1,5 @@
-//! Whether the services of some files can be put in an order, by the rules of the ledger and without writing to it.
+//! Checks that the services of some files have no dependency cycle, by the ledger's rules but
+//! without writing to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use crate::foreign::files::is_group;
 use crate::foreign::plan::stored_apps;
 use crate::output::text_at;
 
-/// What there would be after the documents so far. Of groups it knows those in the documents only.
+/// The state after the documents so far. It has only the groups that those documents define.
 #[derive(Clone, Debug)]
 pub struct Outlook {
     services: BTreeMap<ServiceId, ServiceSpec>,
-    /// Each with what it needs.
+    /// The dependencies of each group.
     groups: BTreeMap<ServiceId, Vec<Arc<str>>>,
 }
 

@@ -278,7 +278,7 @@ impl FileFlags {
     }
 }
 
-/// `shoal services` and `shoal history`.
+/// `shoal history`.
 #[derive(Args, Clone, Debug)]
 pub struct ServiceFlags {
     /// A service, such as web or /shop/web, or a project.

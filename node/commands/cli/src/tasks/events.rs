@@ -1,4 +1,4 @@
-//! `shoal events`: the ledger's changes, as lines for people or as lines of JSON.
+//! `shoal events`: prints the ledger's events as text or as JSON lines.
 
 use std::time::Instant;
 
@@ -13,15 +13,14 @@ use crate::flags::EventsFlags;
 use crate::limits;
 use crate::output::{OutputForm, calendar, print_line, printable};
 
-/// What comes first in a line for people; the rest follows by name.
+/// The fields that a text line shows first. The others follow in alphabetical order.
 const FIRST: &[&str] = &["framework", "task", "state", "agent"];
-/// What a line begins with anyway.
+/// The fields that are already in the prefix of each line.
 const HEAD: &[&str] = &["id", "index", "time", "type"];
 
 /// `shoal events`.
 ///
-/// # Errors
-/// What the API says; with `--follow` also that no master came back.
+/// The API refuses. With `--follow`, also if no master becomes reachable again.
 pub fn events(client: &Client, form: OutputForm, flags: &EventsFlags) -> Result<(), Failure> {
     let path = path(flags);
     let mut seen: Option<String> = None;
@@ -70,7 +69,7 @@ pub fn events(client: &Client, form: OutputForm, flags: &EventsFlags) -> Result<
     }
 }
 
-/// Whether a broken stream is opened again: a cluster that changes its leader is not given up on.
+/// Whether to reopen a broken stream. Retries continue long enough for a leader election.
 fn bears(broken: &mut Option<Instant>) -> bool {
     let since = *broken.get_or_insert_with(Instant::now);
     since.elapsed() < limits::CLIENT_PATIENCE

@@ -1,4 +1,4 @@
-//! `shoal exec`: a command in a running task or on a host, with its input and output here.
+//! `shoal exec`: runs a command in a task or on a host, and relays its input and output.
 
 use std::io::{self, IsTerminal as _};
 
@@ -20,13 +20,13 @@ use crate::response::to_json;
 use crate::task_log::task_path;
 use crate::tasks::flags::ExecFlags;
 
-/// What Ctrl-C sends.
+/// SIGINT.
 const INTERRUPT: u8 = 2;
-/// What `kill` sends.
+/// SIGTERM.
 const TERMINATE: u8 = 15;
 /// A Windows console sets no `TERM`.
 const DEFAULT_TERMINAL: &str = if cfg!(windows) { "xterm" } else { "" };
-/// The size of a terminal that does not say.
+/// The default size, for a terminal that reports none.
 const STANDARD: Size = Size {
     columns: 80,
     rows: 24,
@@ -36,7 +36,7 @@ fn size() -> Size {
     terminal::size().map_or(STANDARD, |(columns, rows)| Size { columns, rows })
 }
 
-/// `shoal exec`; gives the command's code.
+/// `shoal exec`. Returns the command's exit code.
 ///
 /// # Errors
 /// [`Exit::RunFailed`] if the command could not be run, or its end is not known.
@@ -116,7 +116,7 @@ pub(crate) fn relay(
         .build()
         .map_err(|error| lost(&error))?;
     let outcome = runtime.block_on(attend(stream, keys(input), &mut output));
-    // A key that is waited for must not hold up the end.
+    // A pending read of standard input must not delay the exit.
     runtime.shutdown_background();
     match outcome.map_err(|error| lost(&error))? {
         Outcome::Code(code) => Ok(code),
@@ -143,7 +143,7 @@ fn lost(error: &io::Error) -> Failure {
     )
 }
 
-/// What happens to this process while the command runs.
+/// The signals that this process handles while the command runs.
 struct Signals {
     resized: Signal,
     interrupt: Signal,
@@ -159,7 +159,8 @@ impl Signals {
         })
     }
 
-    /// What the command is to be told of it; nothing if this process shall end, and the command with it.
+    /// Waits for a signal, and returns the frame that forwards it. `None` if this process must
+    /// exit, which also ends the command.
     async fn next(&mut self) -> Option<Frame> {
         tokio::select! {
             _ = self.resized.recv() => Some(Frame::Resized(size())),
@@ -176,19 +177,19 @@ async fn attend(
 ) -> io::Result<Outcome> {
     let (reader, writer) = tokio::io::split(stream);
     let signals = Signals::listen()?;
-    // Pieces of input that may be sent before the command has taken any.
+    // Flow control: the chunks of input that may be sent before the command acknowledges one.
     let room = Semaphore::new(limits::EXEC_AHEAD);
     let (orders, ordered) = mpsc::channel(limits::EXEC_PIECES);
     let heard = hear(Frames::new(reader, &[]), signals, orders, &room, output);
     tokio::pin!(heard);
     tokio::select! {
         outcome = &mut heard => outcome,
-        // A command that has just ended takes nothing; its last words are still to be read.
+        // A command that has just exited accepts no input, but its last output must still be read.
         () = say(writer, keys, ordered, &room) => heard.await,
     }
 }
 
-/// Shows what the command writes, and has it told what happens here, until it has ended.
+/// Prints the command's output and forwards signals to it, until it exits.
 async fn hear(
     mut told: Frames<impl AsyncRead + Unpin>,
     mut signals: Signals,
@@ -212,18 +213,18 @@ async fn hear(
                 };
                 asked += u32::from(matches!(frame, Frame::Signal(_)));
                 if asked > 2 {
-                    // Whoever asks three times wants to be out of here.
+                    // The third interrupt exits without waiting for the command.
                     return Ok(Outcome::Signal(INTERRUPT));
                 }
-                // So many others of its kind wait already.
+                // If the queue is full, the frame is dropped.
                 let _full = orders.try_send(frame);
             }
         }
     }
 }
 
-/// Tells the command what is ordered and what is typed, as long as the connection takes it. However long that may be:
-/// that the agent lives is heard by the other direction.
+/// Sends control frames and input until the connection fails. Writes have no timeout, because the
+/// reading side detects a dead agent.
 async fn say(
     mut writer: impl AsyncWrite + Unpin,
     mut keys: mpsc::Receiver<Bytes>,
@@ -242,7 +243,7 @@ async fn say(
     }
 }
 
-/// What is read there, by a thread of its own; an empty piece at its end.
+/// Reads `input` on a separate thread. An empty chunk marks its end.
 fn keys(mut input: impl io::Read + Send + 'static) -> mpsc::Receiver<Bytes> {
     let (send, keys) = mpsc::channel(limits::EXEC_PIECES);
     std::thread::spawn(move || {
@@ -258,7 +259,7 @@ fn keys(mut input: impl io::Read + Send + 'static) -> mpsc::Receiver<Bytes> {
     keys
 }
 
-/// The next piece of input, as soon as there is room for it.
+/// The next chunk of input, once flow control allows it.
 async fn next(keys: &mut mpsc::Receiver<Bytes>, room: &Semaphore) -> Bytes {
     let place = room.acquire().await.expect("nobody closes it");
     match keys.recv().await {
@@ -270,7 +271,7 @@ async fn next(keys: &mut mpsc::Receiver<Bytes>, room: &Semaphore) -> Bytes {
     }
 }
 
-/// Prints what the command wrote, makes room for input that it took, or gives back how it ended.
+/// Handles one frame: prints output, releases a flow control permit, or returns the exit status.
 fn show(
     frame: Frame,
     room: &Semaphore,

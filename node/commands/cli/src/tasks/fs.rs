@@ -1,4 +1,4 @@
-//! `shoal fs`: the files of tasks, wherever these run.
+//! `shoal fs`: lists, prints and downloads the files in a task's sandbox.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -15,7 +15,8 @@ use crate::response::{parse, read};
 use crate::task_log::task_path;
 use crate::tasks::flags::FsCommand;
 
-/// Folders in folders that are copied. More: refused, as a task may nest them without end.
+/// The deepest nesting of directories that is copied. More: refused, because a task can nest them
+/// without limit.
 const DEPTH: usize = 64;
 
 fn at(task: &str, what: &str, path: &str) -> String {
@@ -36,7 +37,7 @@ pub fn run(client: &Client, form: OutputForm, command: &FsCommand) -> Result<(),
         FsCommand::Cat { path, .. } => {
             let mut out = Output { is_closed: false };
             let printed = client.download(&at(task, "file", path), &mut out, |_| {});
-            // A reader that has gone away, such as `head`, has seen enough.
+            // A broken pipe, as from `head`, is not an error.
             match out.is_closed {
                 true => Ok(()),
                 false => printed,
@@ -53,7 +54,7 @@ pub fn run(client: &Client, form: OutputForm, command: &FsCommand) -> Result<(),
     })
 }
 
-/// Standard output, and whether nobody reads it any more.
+/// Standard output, and whether its reader has closed it.
 struct Output {
     is_closed: bool,
 }
@@ -87,7 +88,7 @@ fn list(client: &Client, form: OutputForm, path: &str) -> Result<(), Failure> {
     print_rows(form, &document, &listing.entries, &columns)
 }
 
-/// Copies a file, or a folder with all that is in it; says how much.
+/// Copies a file, or a directory recursively, and returns a summary of what was copied.
 fn get(client: &Client, task: &str, path: &str, to: &Path) -> Result<String, Failure> {
     let listing: SandboxListing = parse(client.get(&at(task, "files", path))?)?;
     if listing.kind != SandboxFileKind::Folder {
@@ -150,7 +151,7 @@ fn copy_folder(
     Ok(())
 }
 
-/// Whether it names something in a folder, and nothing else: it comes from a task.
+/// Whether a name is a single path component. Names come from the task, and are untrusted.
 fn is_name(text: &str) -> bool {
     !matches!(text, "" | "." | "..") && !text.contains(['/', '\0'])
 }
@@ -163,7 +164,7 @@ fn copy(client: &Client, task: &str, path: &str, to: &Path) -> Result<u64, Failu
         bytes = written
     });
     if copied.is_err() {
-        // What is there of it is not the file.
+        // Removes the incomplete file.
         let _left = fs::remove_file(to);
     }
     copied.map(|()| bytes)

@@ -12,10 +12,10 @@ use crate::response::parse;
 use crate::task_log::task_path;
 use crate::tasks::flags::{SortBy, StatsFlags, TopFlags};
 
-/// To the top left of an empty screen. Source: ECMA-48.
+/// Clears the screen, and moves the cursor to the top left. Source: ECMA-48.
 const CLEAR: &str = "\x1b[H\x1b[2J\x1b[3J";
 
-/// Bytes as people read them.
+/// Formats a number of bytes with a unit.
 pub(crate) fn size(bytes: Option<f64>) -> String {
     let Some(bytes) = bytes else {
         return String::new();

@@ -1,4 +1,4 @@
-//! `shoal import chronos`: takes over the jobs of a Chronos, and says what became of each.
+//! `shoal import chronos`: imports Chronos jobs, and reports the result for each.
 
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -24,14 +24,13 @@ pub struct ChronosFlags {
     pub source: String,
 }
 
-/// Takes it over.
+/// Runs the import.
 ///
-/// # Errors
-/// There is nothing to read, or something was refused: then the report says what.
+/// The source cannot be read, or a job was refused. The report names the refused jobs.
 pub fn import(client: &Client, form: OutputForm, flags: &ChronosFlags) -> Result<(), Failure> {
     let mut open = read(&flags.source)?;
     let mut done: Vec<Value> = Vec::new();
-    // Whoever waits for others comes after them.
+    // Parents are imported before the jobs that depend on them.
     while !open.is_empty() {
         let names: Vec<String> = open.iter().map(|job| text_at(job, "/name")).collect();
         let waits = |job: &Value| {
@@ -63,7 +62,7 @@ fn row(job: &Value, result: &str, notes: Vec<String>) -> Value {
     json!({ "job": text_at(job, "/name"), "result": result, "notes": notes })
 }
 
-/// The jobs of a file or of a Chronos.
+/// Reads the jobs from a file or from a running Chronos.
 fn read(from: &str) -> Result<Vec<Value>, Failure> {
     let jobs = match source(from, &["/v1/scheduler/jobs", "/scheduler/jobs"])? {
         Value::Array(jobs) => jobs,
@@ -82,13 +81,13 @@ fn read(from: &str) -> Result<Vec<Value>, Failure> {
     }
 }
 
-/// One job, and what became of it.
+/// Imports one job, and returns its row of the report.
 fn take(client: &Client, flags: &ChronosFlags, job: &Value) -> Result<Value, Failure> {
     let name = text_at(job, "/name");
     let refused = |why: String| Ok(row(job, "refused", vec![why]));
     let mut given = job.as_object().cloned().unwrap_or_default();
     let changes = adapt(&mut given);
-    // Only version 2 has it, and always.
+    // Chronos 2 always has this key, and Chronos 3 never does.
     let (dialect, path) = match given.contains_key("epsilon") {
         true => (Dialect::Two, "/scheduler/iso8601"),
         false => (Dialect::Three, "/v1/scheduler/iso8601"),
@@ -121,7 +120,7 @@ fn take(client: &Client, flags: &ChronosFlags, job: &Value) -> Result<Value, Fai
     Ok(row(job, result, notes.collect()))
 }
 
-/// Writes what Chronos would have done by what is done here; says what that was.
+/// Rewrites a job so that it behaves as it did in Chronos. Returns a note for each change.
 fn adapt(job: &mut Map<String, Value>) -> Vec<String> {
     let mut notes = Vec::new();
     let known = |rule: &Value| {
@@ -158,7 +157,7 @@ fn adapt(job: &mut Map<String, Value>) -> Vec<String> {
         );
         notes.push("its command is a URL: it is fetched, then run".to_owned());
     }
-    // Listings of Chronos say the same twice.
+    // Chronos lists the same downloads under both `uris` and `fetch`.
     let has = |job: &Map<String, Value>, key: &str| {
         job.get(key)
             .and_then(Value::as_array)

@@ -1,4 +1,4 @@
-//! `shoal import marathon`: takes over the apps and pods of a running Marathon, and says what became of each.
+//! `shoal import marathon`: imports Marathon apps and pods, and reports the result for each.
 
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -28,22 +28,21 @@ pub struct MarathonFlags {
     pub source: String,
 }
 
-/// What Marathon answers, groups in groups included.
+/// The request for all of Marathon's groups, including nested ones.
 const GROUPS: &str = "/v2/groups?embed=group.groups&embed=group.apps&embed=group.pods";
 
-/// What was found of one Marathon.
+/// The definitions that were read from Marathon.
 #[derive(Debug, Default)]
 struct Found {
-    /// Apps and pods, each with its whole path.
+    /// Apps and pods, each with its absolute id.
     services: Vec<(String, Map<String, Value>)>,
-    /// Groups that need others.
+    /// The groups that have dependencies.
     groups: Vec<(String, Value)>,
 }
 
-/// Takes the apps and pods over.
+/// Runs the import.
 ///
-/// # Errors
-/// There is nothing to read, or something was refused: then the report says what.
+/// The source cannot be read, or a service was refused. The report names the refused services.
 pub fn import(client: &Client, form: OutputForm, flags: &MarathonFlags) -> Result<(), Failure> {
     let mut found = Found::default();
     gather("", &source(&flags.source, &[GROUPS])?, &mut found);
@@ -76,7 +75,7 @@ pub fn import(client: &Client, form: OutputForm, flags: &MarathonFlags) -> Resul
                 true => &mut app["scaling"]["instances"],
                 false => &mut app["instances"],
             };
-            // One, unless it says otherwise.
+            // The default is one instance.
             let had = count.as_u64().unwrap_or(1);
             notes.push(format!("its number of instances was {had}"));
             *count = json!(0);
@@ -112,7 +111,7 @@ fn row(id: &str, result: &str, notes: Vec<String>) -> Value {
     json!({ "service": id, "result": result, "notes": notes })
 }
 
-/// Finds the apps and pods of a group, of a listing of apps, or one alone.
+/// Collects the apps and pods of a group, a list of apps, or a single definition.
 fn gather(group: &str, document: &Value, found: &mut Found) {
     let list = |key: &str| document[key].as_array().into_iter().flatten();
     let has = |key: &str| document.get(key).is_some();
@@ -127,7 +126,7 @@ fn gather(group: &str, document: &Value, found: &mut Found) {
         let needs: Vec<String> = needs.map(|need| absolute(&id, need)).collect();
         found.groups.push((id.clone(), json!(needs)));
     }
-    // Marathon tells how a pod is, with its definition in there.
+    // Marathon returns a pod's status, which has the definition under `spec`.
     let pods = list("pods").map(|pod| pod.get("spec").unwrap_or(pod));
     for service in list("apps").chain(pods) {
         let path = absolute(&id, &text_at(service, "/id"));
@@ -139,7 +138,8 @@ fn gather(group: &str, document: &Value, found: &mut Found) {
     }
 }
 
-/// An app or a pod as it can be written here, with what was changed of it; or why it cannot.
+/// Converts an app or a pod to a definition that Shoal accepts, with a note for each change. The
+/// error says why that is impossible.
 fn adapted(id: &str, app: Map<String, Value>) -> Result<(Map<String, Value>, Vec<String>), String> {
     let service = ServiceId::new(id)?;
     let is_pod = app.contains_key("containers");
@@ -167,7 +167,7 @@ fn adapted(id: &str, app: Map<String, Value>) -> Result<(Map<String, Value>, Vec
     }
 }
 
-/// Leaves out what has no meaning here, and puts what comes next for what there is not.
+/// Removes or approximates the keys that Shoal does not support. Returns a note for each change.
 fn adapt(app: &mut Map<String, Value>) -> Vec<String> {
     let mut notes = Vec::new();
     let left_out = [
@@ -186,7 +186,7 @@ fn adapt(app: &mut Map<String, Value>) -> Vec<String> {
     notes
 }
 
-/// Who takes what is reserved for nobody, too, is content with that.
+/// A service that accepts `*` among several roles is limited to unreserved resources.
 fn adapt_roles(place: &mut Map<String, Value>) -> Option<String> {
     let roles = place
         .get("acceptedResourceRoles")
@@ -198,7 +198,7 @@ fn adapt_roles(place: &mut Map<String, Value>) -> Option<String> {
     Some("it uses only unreserved resources".to_owned())
 }
 
-/// The same of a pod.
+/// As `adapt`, for a pod.
 fn adapt_pod(pod: &mut Map<String, Value>) -> Vec<String> {
     let mut notes = Vec::new();
     let placement = pod.get_mut("scheduling");

@@ -1,4 +1,4 @@
-//! `shoal import`: takes over what another scheduler ran, and says what became of each piece.
+//! `shoal import`: imports the workloads of another scheduler, and reports the result for each.
 
 pub mod aurora;
 pub mod chronos;
@@ -15,7 +15,7 @@ use crate::output::{Column, OutputForm, print_list, text_at};
 use chronos::ChronosFlags;
 use marathon::MarathonFlags;
 
-/// What is taken over.
+/// `shoal import`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ImportCommand {
     /// Import jobs from a file or from a running Chronos.
@@ -28,10 +28,9 @@ pub enum ImportCommand {
     Aurora(aurora::AuroraFlags),
 }
 
-/// Takes it over.
+/// Runs the import.
 ///
-/// # Errors
-/// There is nothing to read, or something was refused: then the report says what.
+/// The source cannot be read, or a workload was refused. The report names the refused ones.
 pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result<(), Failure> {
     match command {
         ImportCommand::Aurora(flags) => aurora::import(form, flags),
@@ -41,11 +40,10 @@ pub fn run(client: &Client, form: OutputForm, command: &ImportCommand) -> Result
     }
 }
 
-/// What a file has, or what somebody answers at http://HOST:PORT, by the first of these paths at which there is
-/// something unless the address has one. That is no node of ours: it does not learn who asks.
+/// Reads a file, or fetches `http://HOST:PORT`. A URL without a path uses the first of `paths` that
+/// exists. The server is not a Shoal node, so it receives no credentials.
 ///
-/// # Errors
-/// There is nothing to read.
+/// The source cannot be read.
 pub fn source(source: &str, paths: &[&str]) -> Result<Value, Failure> {
     let url = source.split_once("://");
     let Some((scheme @ ("http" | "https"), address)) = url else {
@@ -67,7 +65,7 @@ pub fn source(source: &str, paths: &[&str]) -> Result<Value, Failure> {
     found.map_err(|failure| unanswered(source, failure))
 }
 
-/// Who does not answer there is no master of ours.
+/// Rewords a connection error, whose default message is about Shoal's masters.
 fn unanswered(source: &str, failure: Failure) -> Failure {
     if failure.code != ErrorCode::Unreachable {
         return failure;
@@ -77,10 +75,10 @@ fn unanswered(source: &str, failure: Failure) -> Failure {
     Failure::new(Exit::Failed, format!("{source} does not answer{why}"), hint)
 }
 
-/// Prints what became of each piece, in a list of that name; `name` is the column that says which piece.
+/// Prints the result for each workload. `list` is the JSON key, and `name` the column that
+/// identifies a row.
 ///
-/// # Errors
-/// Something was refused.
+/// A workload was refused.
 pub fn report(form: OutputForm, list: &str, name: Column, pieces: &[Value]) -> Result<(), Failure> {
     let columns = [
         name,
