@@ -57,7 +57,7 @@ async fn usage(
     usage.collect()
 }
 
-/// What each expression gives; all have the same time to answer.
+/// Evaluates the expressions in Prometheus, with one deadline for all.
 async fn answers(
     server: Option<&Arc<Uri>>,
     texts: BTreeSet<Arc<str>>,

@@ -1,4 +1,4 @@
-//! The keyrings of the cluster: listed and changed through any node.
+//! Lists and changes the gossip keys of all members. Every node serves these routes.
 
 use std::sync::Arc;
 
@@ -72,7 +72,7 @@ pub async fn list(keys: &Arc<Keys>) -> Reply {
     listed(ask(keys, None).await)
 }
 
-/// What this node alone has.
+/// The keyring of this node.
 fn own(keys: &Keys) -> LocalKeyring {
     let ids = keys.ids().into_iter().enumerate();
     let rows = ids.map(|(at, id)| LocalKey {
@@ -93,7 +93,7 @@ async fn change(route: KeyringRoute, request: Request<Incoming>) -> Result<Chang
     if !bytes.is_empty() {
         page::refuse_form(&parts.headers)?;
     }
-    // What serde_json says may repeat what it read.
+    // The parser's message is dropped, because it may quote the key.
     let invalid = |_| bad("the body must be a JSON object with \"key\" or \"id\"".to_owned());
     let id = || -> Result<KeyId, Box<Reply>> {
         let GossipKeyId { id } = serde_json::from_slice(&bytes).map_err(invalid)?;
@@ -113,7 +113,7 @@ fn bad(error: String) -> Box<Reply> {
     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
 }
 
-/// Makes a change everywhere, once nobody would be lost by it.
+/// Applies a change on all members, unless it would cut one off.
 pub async fn make(keys: &Arc<Keys>, change: &Change) -> Reply {
     if matches!(change, Change::Use(_) | Change::Remove(_)) {
         match ask(keys, None).await {
@@ -131,7 +131,7 @@ pub async fn make(keys: &Arc<Keys>, change: &Change) -> Reply {
     }
 }
 
-/// Why a change would lose members: some seal with what others cannot open.
+/// Refuses a change after which some members could not decrypt the gossip of others.
 fn refusal(answers: &Answers, change: &Change) -> Option<Reply> {
     let silent: Vec<String> = answers.silent().map(name).collect();
     let told = |wanted: &dyn Fn(&[String]) -> bool| -> Vec<String> {

@@ -173,7 +173,7 @@ pub const PROBING_AGENTS: usize = 3;
 pub const PROBED_PORTS: usize = 8;
 /// How long the leader waits for an agent's probes. Longer: they count as failed.
 pub const PROBE_WAIT: Duration = Duration::from_secs(8);
-/// How long each may take to answer. Longer: its requests are left out.
+/// How long each ingress agent may take to report its traffic. Longer: its requests are left out.
 pub const TRAFFIC_WAIT: Duration = Duration::from_secs(4);
 /// Concurrent API requests for traffic. More: they wait for [`TRAFFIC_WAIT`], and then get 503.
 pub const TRAFFIC_REQUESTS: usize = 4;

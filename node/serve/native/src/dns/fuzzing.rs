@@ -1,9 +1,10 @@
-//! The target of the fuzzer for questions of DNS.
+//! The fuzz target for DNS queries.
 
 use super::names::{Code, Place};
 use super::query::Query;
 
-/// A question that is read gets an answer that is short enough and no question; whether it was one.
+/// Checks that each response fits the size limit and is not itself a query. Returns whether the
+/// input is a valid query.
 pub fn dns_question(input: &[u8]) -> bool {
     let question = match Query::read(input) {
         Ok(question) => question,
@@ -27,7 +28,7 @@ pub fn dns_question(input: &[u8]) -> bool {
     true
 }
 
-/// Such questions.
+/// The seed corpus for [`dns_question`].
 pub fn dns_questions() -> Vec<Vec<u8>> {
     let plain = b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x03web\x07service\x05shoal\x00\x00\x01\x00\x01";
     let mut longer = plain.to_vec();

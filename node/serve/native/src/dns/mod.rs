@@ -1,7 +1,7 @@
-//! A name server for what the cluster runs: A, AAAA and SRV of services, members and tasks, over UDP and TCP.
+//! The DNS server: A, AAAA and SRV records of services, members and tasks, over UDP and TCP.
 //!
-//! It answers for its own domain only and asks nobody, so that it can be named in a resolver for that domain. What it
-//! says is a few seconds old at most.
+//! It is authoritative for its own domain and never recurses, so a resolver can forward that domain
+//! to it. Its answers are at most a few seconds old.
 
 mod dotted;
 #[cfg(feature = "fuzzing")]
@@ -38,10 +38,9 @@ pub struct Sockets {
     streams: TcpListener,
 }
 
-/// Opens both at one address.
+/// Binds the UDP and the TCP socket to one address.
 ///
-/// # Errors
-/// One of them cannot be had.
+/// Either socket cannot be bound.
 pub async fn bind(address: SocketAddr) -> io::Result<Sockets> {
     Ok(Sockets {
         datagrams: ReplySocket::bind(address).await?,
@@ -66,7 +65,7 @@ pub async fn serve(sockets: Sockets, domain: Zone, api: Arc<Api>) {
 struct Server {
     domain: Vec<String>,
     api: Arc<Api>,
-    /// The ledger as it was a moment ago, so that questions cost the master nothing.
+    /// A cached view of the ledger, so that queries do not load the master.
     seen: Mutex<Option<Arc<Seen>>>,
 }
 
@@ -83,7 +82,7 @@ impl Server {
         let seats = Arc::new(Semaphore::new(limits::DNS_QUESTIONS));
         let mut buffer = vec![0; ReplySocket::BUFFER_BYTES];
         loop {
-            // What is wrong with one datagram, such as a port that nobody listens at, is nothing to the next.
+            // An error such as ICMP port unreachable affects only one datagram.
             let Ok((ends, datagrams)) = socket.receive(&mut buffer).await else {
                 continue;
             };
@@ -117,7 +116,7 @@ impl Server {
             let server = Arc::clone(&self);
             tokio::spawn(async move {
                 let _seat = seat;
-                // Who is cut off asks again.
+                // A client whose connection times out retries.
                 let _ended = timeout(limits::DNS_STREAM, server.talk(stream)).await;
             });
         }
@@ -161,7 +160,7 @@ impl Server {
         let kind = labels.last().map_or("", String::as_str);
         let seen = match kind {
             "service" | "task" => Some(self.seen().await),
-            // What the gossip knows waits for no master.
+            // Names that gossip can resolve do not wait for a master.
             _ => None,
         };
         if let Some(seen) = seen.as_ref().filter(|_| kind == "task") {
@@ -171,7 +170,7 @@ impl Server {
                     all.tasks.get_or_init(|| names::tasks(&view.state));
                 }
             };
-            // There may be many, and others wait for this thread.
+            // Indexing many tasks would block the other work of this thread.
             if seen.tasks.get().is_none() && tokio::task::spawn_blocking(gather).await.is_err() {
                 return Err(Code::Failed);
             }
@@ -198,7 +197,7 @@ impl Server {
         let mut view = None;
         if let Some(master) = self.api.master.get() {
             let asked = timeout(limits::DNS_WAIT, master.ask(Request::ReadStale)).await;
-            // One that has just joined knows nothing, which does not mean that there is nothing.
+            // A master that has just joined has an empty ledger, which must not yield NXDOMAIN.
             if let Ok(Answer::State(now)) = asked
                 && now.state.charter.identity().is_some()
             {

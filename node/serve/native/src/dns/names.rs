@@ -1,4 +1,4 @@
-//! What names stand for: services, members of the gossip, tasks of any framework, and machines.
+//! Resolves the names of services, gossip members, tasks of any framework, and machines.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,32 +34,31 @@ pub struct Place {
     pub port: Option<u16>,
 }
 
-/// What is looked into.
+/// The data that a lookup searches.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
-    /// As the gossip sees them.
+    /// The gossip members.
     pub members: &'a [Member],
     /// The ledger, on a master.
     pub state: Option<&'a State>,
-    /// The running tasks by their names, where they are asked for.
+    /// The running tasks by name, if the query is for a task.
     pub tasks: Option<&'a Tasks>,
     /// The index of `state`, which the first lookup that needs it builds.
     pub dotted: Option<&'a OnceLock<DottedIds>>,
 }
 
-/// Where the tasks of a name are; nowhere where only names below it have some.
+/// The addresses of the tasks of each name. The list is empty for a name that only has descendants.
 pub type Tasks = BTreeMap<String, Vec<Place>>;
 
-/// The places of a name, given by its labels without those of the domain. A name that has others below it is there, too
+/// Resolves a name, given as its labels without the zone. A name that has descendants exists too
 /// (RFC 8020).
 ///
-/// # Errors
-/// There is no such name, or it cannot be known here.
+/// The name does not exist, or this node cannot resolve it.
 pub fn find(source: Source<'_>, labels: &[String]) -> Result<Vec<Place>, Code> {
     let Some((kind, labels)) = labels.split_last() else {
         return Ok(Vec::new());
     };
-    // `_http._tcp.` in front names a port.
+    // A prefix such as `_http._tcp.` selects a port.
     let count = labels.iter().take_while(|label| label.starts_with('_'));
     let (port, labels) = labels.split_at(count.count().min(2));
     let found = match (kind.as_str(), labels) {
@@ -68,7 +67,7 @@ pub fn find(source: Source<'_>, labels: &[String]) -> Result<Vec<Place>, Code> {
             let (state, dotted) = source.state.zip(source.dotted).ok_or(Code::Failed)?;
             service(state, dotted, labels, port)
         }
-        // Some nodes are called by the whole name of their machine.
+        // A node's name can be a fully qualified host name.
         ("member", labels) => member(source.members, &labels.join(".")),
         ("address", [label]) => address_of(label).map(|address| {
             let port = None;
@@ -147,12 +146,12 @@ fn service(
     Some(places.collect())
 }
 
-/// What labels such as `_http` and `_tcp` in front of a service ask for.
+/// What a prefix such as `_http._tcp` selects of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asked {
-    /// The port at that place of its list, the first one by default.
+    /// The port at this position in its list. The default is the first.
     Port(usize),
-    /// Nothing: only names below have ports.
+    /// No port: only the descendants of this name have one.
     Nothing,
 }
 
@@ -173,7 +172,8 @@ fn asked(ports: &[ServicePort], labels: &[String]) -> Option<Asked> {
     ports.iter().position(is_it).map(Asked::Port)
 }
 
-/// Whether a port is had by the transport of a label. One of the machine's own network may be had by each.
+/// Whether a port uses the transport that a label names. A port on the host network matches every
+/// transport.
 fn is_had_by(port: &ServicePort, label: &str) -> bool {
     let transports: &[Transport] = match &port.mapping {
         Some(mapping) => &mapping.transports,
@@ -212,7 +212,8 @@ fn member(members: &[Member], name: &str) -> Option<Vec<Place>> {
     is_there.then(|| places.collect())
 }
 
-/// The running tasks of all frameworks: `NAME.FRAMEWORK`, both as a name of DNS can be.
+/// Indexes the running tasks of all frameworks as `NAME.FRAMEWORK`, with both parts converted to
+/// valid DNS names.
 pub fn tasks(state: &State) -> Tasks {
     let mut tasks = Tasks::new();
     for task in state.offers.tasks() {
@@ -231,7 +232,7 @@ pub fn tasks(state: &State) -> Tasks {
             Some(Value::Scalar(_) | Value::Set(_)) | None => None,
         };
         let port = port.and_then(|port| u16::try_from(port).ok());
-        // Where the task itself is found, it listens on its own ports.
+        // At its own address, a task listens on its container ports.
         let mapped = own.and_then(|_| inside(task.row.networks(), port?));
         let port = mapped.or(port);
         let name = format!(
@@ -244,7 +245,7 @@ pub fn tasks(state: &State) -> Tasks {
     tasks
 }
 
-/// Adds a task, and the names that its own is below.
+/// Adds a task and the ancestors of its name.
 fn put(tasks: &mut Tasks, name: String, place: Place) {
     let mut rest = name.as_str();
     while let Some((_, above)) = rest.split_once('.') {
@@ -254,14 +255,14 @@ fn put(tasks: &mut Tasks, name: String, place: Place) {
     tasks.entry(name).or_default().push(place);
 }
 
-/// Where a task listens to whom this port of its machine leads.
+/// The container port to which this host port is mapped.
 fn inside(networks: &[Joined], port: u16) -> Option<u16> {
     let mut mappings = networks.iter().flat_map(|network| &network.ports);
     let found = mappings.find(|mapping| mapping.host == port);
     found.map(|mapping| mapping.container)
 }
 
-/// A name as DNS has them: what is neither a letter nor a digit nor a dot becomes a `-`.
+/// Converts a name for DNS: each character other than a letter, a digit or a dot becomes `-`.
 fn plain(name: &str) -> String {
     let plain = |c: char| match c {
         '.' => '.',

@@ -1,4 +1,4 @@
-//! What changes the list of members, or tells them something.
+//! The routes that change membership and tags, or broadcast a user event.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use shoal_v1::responses::Empty;
 use super::list;
 use super::{Call, Outcome, bad, ended, payload};
 
-/// The node leaves in good order, and its process ends.
+/// Makes this node leave gracefully, which ends its process.
 pub fn leave(call: &Call<'_>) -> Outcome {
     match call.api.leave.get() {
         Some(leave) => leave.stop(),
@@ -26,7 +26,7 @@ pub fn leave(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
 }
 
-/// Takes a member that failed off the list, and out of the ledger if this node is a master.
+/// Removes a failed member from the member list, and from the ledger if this node is a master.
 pub async fn remove(call: &Call<'_>) -> Outcome {
     let RemoveMember { member, prune } = call.json()?;
     let found = match find(&call.gossip.members(), &member) {
@@ -105,7 +105,7 @@ pub async fn tags(call: &Call<'_>) -> Outcome {
     }
 }
 
-/// Tells everyone an event.
+/// Broadcasts a user event.
 pub async fn event(call: &Call<'_>) -> Outcome {
     let event: NewUserEvent = call.json()?;
     let name = event_name(&event.name)?;
@@ -117,7 +117,7 @@ pub async fn event(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
 }
 
-/// A name that people may use.
+/// Validates the name of a user event.
 pub fn event_name(text: &str) -> Result<EventName, Box<Reply>> {
     let name = EventName::new(text).map_err(|error| bad(error.to_string(), ""))?;
     if name.is_internal() {
@@ -134,7 +134,7 @@ pub(super) fn find(members: &[Member], wanted: &str) -> Result<Member, Box<Reply
             || member.id.to_string() == wanted
     };
     let mut found: Vec<&Member> = members.iter().filter(named).collect();
-    // A name may have been taken over by a living node.
+    // A live node may have reused the name.
     found.sort_by_key(|member| member.status != MemberStatus::Failed);
     match found.as_slice() {
         [] => Err(Box::new(reply::problem(

@@ -1,4 +1,4 @@
-//! Joining: this node asks whoever is said to be a member, and tells who answered.
+//! The join route: contacts seed addresses, and reports which of them responded.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,8 +16,8 @@ use tokio::time::{Instant, timeout_at};
 use super::{Call, Outcome, bad, ended};
 use crate::limits;
 
-/// Joins through any of the addresses, now and from time to time until it works. Tells who answered
-/// within a moment.
+/// Joins through any of the addresses, and retries in the background until that succeeds. The
+/// response lists the seeds that answered in time.
 pub async fn join(call: &Call<'_>) -> Outcome {
     let JoinMembers { addresses } = call.json()?;
     if addresses.is_empty() {
@@ -35,7 +35,8 @@ pub async fn join(call: &Call<'_>) -> Outcome {
     let seeds = seeds.map_err(|error| bad(error, ""))?;
     let until = Instant::now() + limits::JOIN_ANSWERS;
     let mut answers = call.gossip.answers();
-    // Names too, as what they mean may change before it works.
+    // Host names are kept as seeds too, because their addresses may change before the join
+    // succeeds.
     let names = seeds.iter().filter(|seed| seed.ip().is_none());
     let joined = call.gossip.join(names.cloned().collect()).await;
     joined.map_err(|error| ended(&error))?;
@@ -67,7 +68,7 @@ pub async fn join(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::OK, &document))
 }
 
-/// Where each seed is, by its number; nowhere if its name does not say so in time.
+/// Resolves each seed, by its position. A name that does not resolve in time has no address.
 async fn resolve(seeds: &[HostPort], until: Instant) -> Vec<(usize, BTreeSet<SocketAddr>)> {
     let mut lookups = JoinSet::new();
     for (number, seed) in seeds.iter().cloned().enumerate() {

@@ -1,4 +1,4 @@
-//! The list of members, narrowed; and this node.
+//! The routes that list and filter members, and describe this node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::change::find;
 use super::{Call, Outcome, bad, ended};
 use crate::v1::paging::Paging;
 
-/// All of them, in the order in which a member goes through them.
+/// All statuses, in the order of a member's lifecycle.
 pub const STATUSES: [MemberStatus; 5] = [
     MemberStatus::Alive,
     MemberStatus::Suspect,
@@ -73,7 +73,7 @@ fn lives(member: &Member) -> bool {
     }
 }
 
-/// Who keeps each name among members that live: the lowest id, and they come in the order of their ids.
+/// The owner of each name: the live member with the lowest id. `members` must be sorted by id.
 fn holders(members: &[Member]) -> BTreeMap<&Name, NodeId> {
     let mut holders = BTreeMap::new();
     for member in members.iter().filter(|member| lives(member)) {
@@ -98,7 +98,7 @@ fn has_role(member: &Member, role: &str) -> bool {
     match role {
         "master" => roles.master,
         "agent" => roles.agent,
-        // The tags of one that was just heard of are not known.
+        // The tags of a newly discovered member are not known yet.
         _ => !roles.master && !roles.agent && member.name.is_some(),
     }
 }
@@ -127,7 +127,7 @@ fn unknown(error: String, hint: &str) -> Box<Reply> {
     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", hint))
 }
 
-/// One member.
+/// Describes one member for the API.
 pub fn row(member: &Member) -> MemberInfo {
     let tags = member.tags.iter();
     MemberInfo {
@@ -142,7 +142,7 @@ pub fn row(member: &Member) -> MemberInfo {
     }
 }
 
-/// The round trip between two members, as their coordinates tell.
+/// Estimates the round-trip time between two members from their network coordinates.
 pub async fn distance(call: &Call<'_>) -> Outcome {
     let members = call.gossip.members();
     let mut ends = Vec::new();
@@ -178,7 +178,7 @@ pub async fn distance(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::OK, &document))
 }
 
-/// This node, and how its gossip is.
+/// Describes this node and the state of its gossip.
 pub async fn own(call: &Call<'_>) -> Outcome {
     let local_status = call
         .gossip

@@ -1,6 +1,8 @@
-//! Members, and what is told and asked among them: answered by every node, a plain member too.
+//! The gossip routes: membership, user events and queries. Every node serves them, including a
+//! plain member.
 //!
-//! What lives here reads requests and writes answers. What deliberately does not: the gossip.
+//! This module only parses requests and writes responses. It does not implement the gossip
+//! protocol.
 
 mod change;
 mod join;
@@ -33,7 +35,7 @@ pub use stream::{log_filter, word};
 /// The fields of a request's body that name its object in the audit log.
 pub const AUDITED_FIELDS: &[&str] = &["name", "member", "addresses"];
 
-/// A refusal on its way to the client.
+/// A handler's response. `Err` is a refusal, so that `?` returns it early.
 type Outcome = Result<Reply, Box<Reply>>;
 
 /// Answers a request about members.
@@ -94,7 +96,7 @@ pub async fn execute(
     outcome.unwrap_or_else(|refusal| *refusal)
 }
 
-/// One request, taken apart.
+/// A parsed request.
 struct Call<'a> {
     api: &'a Arc<Api>,
     caller: &'a Caller,
@@ -104,7 +106,7 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// The body as JSON of that form; an empty body is an empty object.
+    /// Parses the body as JSON. An empty body counts as an empty object.
     fn json<T: DeserializeOwned>(&self) -> Result<T, Box<Reply>> {
         let text: &[u8] = match self.body {
             [] => b"{}",
@@ -124,7 +126,7 @@ fn ended(error: &Ended) -> Box<Reply> {
     Box::new(reply::problem(status, error.to_string(), "", ""))
 }
 
-/// A payload as it was sent: a text, or any bytes in base64.
+/// Decodes the payload of a request: a string, or any bytes in base64.
 fn payload(text: Option<String>, encoded: Option<String>) -> Result<Bytes, Box<Reply>> {
     match (text, encoded) {
         (Some(_), Some(_)) => Err(bad("set either payload or payload_base64, not both", "")),

@@ -1,4 +1,4 @@
-//! Queries: asked, and answered with all that came back, as soon as nothing more can come.
+//! Sends gossip queries, and responds once all replies have arrived or the timeout has passed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::limits;
 /// A query that every node acknowledges and none answers.
 pub const PING: &str = "_shoal_ping";
 
-/// What came back.
+/// The acknowledgements and responses received so far.
 #[derive(Default)]
 struct Gathered {
     acks: Vec<Returned>,
@@ -29,7 +29,8 @@ struct Gathered {
     end: Option<QueryEnd>,
 }
 
-/// Asks, and gathers until all that are meant have acknowledged and answered, or time is over.
+/// Sends a query, and collects replies until all targets have acknowledged and responded, or until
+/// the timeout.
 pub async fn ask(call: &Call<'_>) -> Outcome {
     let ask: NewQuery = call.json()?;
     let name = event_name(&ask.name)?;
@@ -58,7 +59,7 @@ pub async fn ask(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::OK, &document))
 }
 
-/// Asks all members for a sign of life, and says who gave none.
+/// Pings all members, and reports those that do not acknowledge.
 pub async fn reachability(call: &Call<'_>) -> Outcome {
     let ping: ProbeMembers = call.json()?;
     let options = QueryOptions {
@@ -126,7 +127,7 @@ async fn gather(
     }
 }
 
-/// Who is expected to answer: a suspect, too, until it is declared failed.
+/// The members that are expected to respond. A suspect counts until it is declared failed.
 fn living(members: &[Member], wanted: impl Fn(&Member) -> bool) -> BTreeSet<NodeId> {
     let lives = |member: &&Member| match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => true,
@@ -143,7 +144,7 @@ fn names(replies: &[Returned]) -> Vec<String> {
     names
 }
 
-/// The name, or the id of one whose name is not known.
+/// The sender's name, or its id if the name is unknown.
 pub fn name_of(reply: &Returned) -> String {
     let name = reply.name.as_ref().map(|name| name.as_str().to_owned());
     name.unwrap_or_else(|| reply.node.to_string())

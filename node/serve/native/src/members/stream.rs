@@ -1,4 +1,4 @@
-//! What happens among the members, and the log of the node, as server-sent events, from the request on.
+//! Streams new membership events and the node's log as server-sent events.
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{Call, Outcome, bad, describe_payload};
 use crate::limits;
 
-/// Follows what happens, and the log if that is wanted.
+/// Starts a stream of events, with the log if the client asks for it.
 pub fn stream(call: &Call<'_>) -> Outcome {
     let filter = query(call.query, "log").unwrap_or_else(|| "off".to_owned());
     let filter = log_filter(call.api, call.caller, &filter)?;
@@ -80,7 +80,7 @@ pub fn log_filter(api: &Api, caller: &Caller, filter: &str) -> Result<LogFilter,
 /// Where one client's events come from.
 struct Source {
     notifications: broadcast::Receiver<Notification>,
-    /// Types of what happens, or how they begin.
+    /// The event types, or prefixes of them, that the client wants.
     wanted: Vec<String>,
     log: tail::Follower,
 }
@@ -97,7 +97,7 @@ async fn pump(source: &mut Source, pieces: mpsc::Sender<Bytes>, follower: &Follo
         piece = tokio::select! {
             next = source.next(follower) => match next {
                 Some(piece) => piece.into(),
-                // The gossip is over, and with it the node.
+                // Gossip has stopped, so the node is shutting down.
                 None => return Ended::Finished,
             },
             () = pieces.closed() => return Ended::Left,
@@ -106,7 +106,7 @@ async fn pump(source: &mut Source, pieces: mpsc::Sender<Bytes>, follower: &Follo
 }
 
 impl Source {
-    /// The next piece for the client; `None` at the end of the gossip.
+    /// The next chunk for the client, or `None` once gossip has stopped.
     async fn next(&mut self, follower: &Follower) -> Option<String> {
         let beat = Instant::now() + limits::EVENTS_HEARTBEAT;
         loop {
@@ -134,7 +134,7 @@ impl Source {
     }
 }
 
-/// Says that the client was too slow.
+/// The event that reports how much a slow client has missed.
 fn missed(count: u64, of: &str) -> String {
     let of = of.to_owned();
     let details = GossipDetails::Missed { count, of };
@@ -147,7 +147,7 @@ fn missed(count: u64, of: &str) -> String {
     )
 }
 
-/// Whether a client wants what has that word; it may have named only its beginning, as `member`.
+/// Whether a client wants an event type. Its filter may be a prefix, such as `member`.
 fn wants(wanted: &[String], word: &str) -> bool {
     let named = |text: &String| {
         let rest = word.strip_prefix(text.as_str());
@@ -161,7 +161,7 @@ fn event(kind: &str, document: &impl Serialize) -> String {
     format!("event: {kind}\ndata: {data}\n\n")
 }
 
-/// Serf's word for what happens.
+/// Serf's name for an event type.
 pub fn word(notification: &Notification) -> &'static str {
     match notification {
         Notification::Member(event) => match event {

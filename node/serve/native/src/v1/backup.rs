@@ -1,4 +1,4 @@
-//! The whole ledger as one file, streamed: what `shoal backup` stores.
+//! Streams the whole ledger as one file, for `shoal backup`.
 
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::{Call, Outcome};
 use crate::limits;
 
-/// The right to take a backup; each holds the encoded ledger as long as its client reads.
+/// Limits concurrent backups, because each holds the encoded ledger while its client reads.
 static PLACES: Semaphore = Semaphore::const_new(limits::BACKUPS);
 
 pub(super) async fn backup(call: &Call<'_>) -> Outcome {

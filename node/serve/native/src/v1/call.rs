@@ -29,7 +29,7 @@ pub(super) struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// A value of the query.
+    /// The value of a query parameter.
     pub(super) fn parameter(&self, name: &str) -> Option<String> {
         query(self.query, name)
     }
@@ -49,12 +49,12 @@ impl Call<'_> {
         self.review.check(self.api, self.caller, view, change).await
     }
 
-    /// What the caller sees.
+    /// The caller's visibility filter.
     pub(super) fn sight(&self) -> Sight {
         self.api.policy.sight(self.caller)
     }
 
-    /// The body as JSON of that form; an empty body is an empty object.
+    /// Parses the body as JSON. An empty body counts as an empty object.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Box<Reply>> {
         let text: &[u8] = if self.body.is_empty() {
             b"{}"
@@ -71,7 +71,7 @@ impl Call<'_> {
         })
     }
 
-    /// The ledger, current; with `stale=ok` as it is here.
+    /// A linearizable view of the ledger, or the local copy with `stale=ok`.
     pub(super) async fn view(&self) -> Result<View, Box<Reply>> {
         match self.parameter("stale").as_deref() {
             Some("ok") => self.stale().await,
@@ -79,7 +79,8 @@ impl Call<'_> {
         }
     }
 
-    /// A listing, written aside: neither the machine nor other connections wait for it.
+    /// Serializes a listing on another thread, so that it blocks neither the state machine nor
+    /// other connections.
     pub(super) async fn written<T: Serialize>(
         &self,
         view: View,
@@ -94,12 +95,12 @@ impl Call<'_> {
         Ok(reply)
     }
 
-    /// The ledger as it is here.
+    /// This master's copy of the ledger, which may be stale.
     pub(super) async fn stale(&self) -> Result<View, Box<Reply>> {
         self.ask_for_view(shoal_master::Request::ReadStale).await
     }
 
-    /// The ledger, read with this request.
+    /// Sends a read request to the master, and returns its view of the ledger.
     pub(super) async fn ask_for_view(
         &self,
         request: shoal_master::Request,

@@ -37,7 +37,7 @@ use super::tasks::{Meant, Which};
 use super::{Call, Outcome, names};
 use crate::limits;
 
-/// Agents that are asked at one time for what their tasks use.
+/// How many agents are asked at once for the resource usage of their tasks.
 pub(super) const ASKED_AT_ONCE: usize = 32;
 
 pub(super) fn away(error: &TunnelError) -> Box<Reply> {
@@ -69,7 +69,7 @@ fn log_question(
     question(path, &query)
 }
 
-/// A question to an agent.
+/// Builds a request to an agent.
 pub(super) fn question(path: &str, query: &[(&str, &str)]) -> Request<Full<Bytes>> {
     let pairs = query.iter();
     let pairs = pairs.map(|(name, value)| format!("{name}={}", encode(value)));
@@ -78,7 +78,7 @@ pub(super) fn question(path: &str, query: &[(&str, &str)]) -> Request<Full<Bytes
     request.body(Full::default()).expect("it is well-formed")
 }
 
-/// A path of a sandbox as the agent knows it.
+/// The agent's path for a file in a task's sandbox.
 fn path_in(task: &Assignment, path: &str) -> String {
     let key = task.process();
     let container = ContainerId::of(task.agent, key.launch);
@@ -92,7 +92,7 @@ fn path_in(task: &Assignment, path: &str) -> String {
     )
 }
 
-/// All of an answer that is JSON, or the agent's refusal as it is.
+/// Reads an agent's whole JSON response, or returns its refusal unchanged.
 pub(super) async fn document(response: Response<Incoming>) -> Result<Value, Box<Reply>> {
     parsed(response).await
 }
@@ -114,7 +114,8 @@ pub(super) async fn parsed<T: DeserializeOwned>(
     serde_json::from_slice(&bytes).map_err(|_| broken())
 }
 
-/// The task that is meant, as it is or was launched last; its executor, if only that has a process and a sandbox.
+/// The current or latest launch of the named task, or its executor if only that has a process and a
+/// sandbox.
 pub(super) async fn launched(
     call: &Call<'_>,
     task: &str,
@@ -142,7 +143,7 @@ pub(super) async fn launched(
         )));
     };
     let process = found.process();
-    // One that has ended is not there any more; its sandbox may be.
+    // An executor that has ended has no row, but its sandbox may remain.
     let executor = view.state.offers.task(&process);
     let Some(executor) = executor.filter(|_| process != found.key) else {
         return Ok((view, found));
@@ -161,7 +162,7 @@ async fn ask_agent(
     asked.map_err(|error| away(&error))
 }
 
-/// What a folder of a sandbox has.
+/// Lists a directory of a sandbox.
 pub(super) async fn task_files(call: &Call<'_>, task: &str) -> Outcome {
     let (_, task) = launched(call, task, Which::Any, List::AccessSandboxes).await?;
     let path = call.parameter("path").unwrap_or_default();
@@ -170,7 +171,7 @@ pub(super) async fn task_files(call: &Call<'_>, task: &str) -> Outcome {
     Ok(reply::json(StatusCode::OK, &answer))
 }
 
-/// One file of a sandbox, all of it.
+/// Streams a whole file of a sandbox.
 pub(super) async fn task_file(call: &Call<'_>, task: &str) -> Outcome {
     let (_, task) = launched(call, task, Which::Any, List::AccessSandboxes).await?;
     let path = call.parameter("path").unwrap_or_default();
@@ -187,7 +188,7 @@ pub(super) async fn log_times(call: &Call<'_>, task: &str, file: &str, offset: u
     Ok(reply::json(StatusCode::OK, &times))
 }
 
-/// Where in what a task wrote begins what it wrote so many seconds ago.
+/// The offset in a task's log at which the output of the last given seconds begins.
 pub(super) async fn offset_of(
     call: &Call<'_>,
     task: &Assignment,
@@ -201,7 +202,7 @@ pub(super) async fn offset_of(
     Ok(parsed::<LogOffset>(response).await?.offset)
 }
 
-/// An agent's answer as the caller's: its status, what it is, and the body as it comes.
+/// Relays an agent's response: its status, its content type and its streamed body.
 pub(super) fn passed_on(response: Response<Incoming>) -> Reply {
     let (parts, mut incoming) = response.into_parts();
     let (pieces, stream) = mpsc::channel(limits::HTTP_STREAM_PIECES);
@@ -328,7 +329,7 @@ pub async fn run(
             return;
         };
         let (mut caller, mut agent) = (TokioIo::new(caller), TokioIo::new(agent));
-        // Whoever goes first takes the other along.
+        // When either side closes, the other is closed too.
         let ended = tokio::io::copy_bidirectional(&mut caller, &mut agent);
         let ended = lease.during(ended).await;
         tracing::debug!(?ended, ?session, "session with a task closed");

@@ -1,4 +1,4 @@
-//! Maintenance of machines: what is planned, and what an operator orders of one.
+//! Lists and changes the maintenance schedule of machines.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -93,7 +93,7 @@ fn machine_order(
                 let error = "duration must be a number of seconds";
                 Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
             })?;
-            // Beyond its range a time is the end of it.
+            // A time that is out of range saturates.
             let start = start.map(|start| Timestamp::from_nanos((start * 1e9) as i64));
             let unavailability = Unavailability {
                 start: start.unwrap_or_else(clock::calendar),

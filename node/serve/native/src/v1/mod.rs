@@ -1,4 +1,4 @@
-//! Shoal's own API, `/shoal/v1`: JSON in, JSON out, errors that say what, why and what to do.
+//! Shoal's native JSON API, `/shoal/v1`. Each error has a message, a cause and a hint.
 
 mod access_log;
 mod agent_list;
@@ -96,7 +96,7 @@ pub use volume_data::leader::run_transfers;
 pub use volume_data::snapshots::run as run_snapshots;
 pub use volume_data::sync::write_edits;
 
-/// A refusal on its way to the client.
+/// A handler's response. `Err` is a refusal, so that `?` returns it early.
 type Outcome = Result<Reply, Box<Reply>>;
 
 /// Answers a request to an endpoint that needs a master.
@@ -250,7 +250,7 @@ fn listing(view: &View, document: &impl Serialize) -> Reply {
     reply
 }
 
-/// Of which index the answer is, and how old.
+/// Adds the ledger index and the age of the view to a response.
 fn put_age(reply: &mut Reply, (index, age): (Index, Duration)) {
     let headers = reply.headers_mut();
     headers.insert("shoal-index", HeaderValue::from(index.0));
@@ -277,7 +277,7 @@ fn unexpected() -> Reply {
     )
 }
 
-/// How the master's refusals look.
+/// Converts the master's refusal to a response.
 pub fn refusal(refused: &Refused) -> Reply {
     let hint = match refused {
         Refused::Unavailable => {
@@ -336,7 +336,7 @@ pub fn refusal(refused: &Refused) -> Reply {
     responses::refused(status, refused, hint)
 }
 
-/// How an answer without content looks.
+/// Converts an answer without content to a response.
 fn done(answer: &Answer) -> Outcome {
     match answer {
         Answer::Done => Ok(reply::json(StatusCode::OK, &Empty {})),

@@ -1,4 +1,4 @@
-//! What a client calls things: an id, or a name if only one has it.
+//! Finds agents and frameworks by id, or by name if that is unique.
 
 use http::StatusCode;
 use shoal_api::{AgentId, FrameworkId};

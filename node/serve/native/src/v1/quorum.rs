@@ -1,4 +1,4 @@
-//! The quorum: who votes, who leads, and how an operator changes that.
+//! Reports the voters and the leader, and changes them on an operator's request.
 
 use http::StatusCode;
 use shoal_api::member::MemberStatus;
@@ -77,7 +77,7 @@ pub(super) async fn quorum(call: &Call<'_>) -> Outcome {
                 id: info.map(|info| info.node.to_string()),
                 name: info.map(|info| info.name.to_string()),
                 role: role.to_owned(),
-                // While one voter takes another's place, both majorities are needed.
+                // During a joint configuration, both majorities are needed.
                 voter: membership.votes(raft),
                 peer: info.map(|info| info.peer.to_string()),
                 http: info.map(|info| info.http.to_string()),
@@ -177,7 +177,7 @@ fn find_master(call: &Call<'_>, name: &str) -> Result<RaftId, Box<Reply>> {
     if let Some(info) = masters.iter().find(named) {
         return Ok(info.raft);
     }
-    // One that never wrote its name into the ledger may still vote.
+    // A master that never recorded its name in the ledger may still be a voter.
     let leadership = call.api.board.leadership();
     let known = leadership.is_some_and(|leadership| {
         let membership = &leadership.membership;
@@ -195,7 +195,8 @@ fn find_master(call: &Call<'_>, name: &str) -> Result<RaftId, Box<Reply>> {
     }
 }
 
-/// Asks the machine if it leads, else the leader's API.
+/// Sends the request to the local state machine if this master leads, and otherwise to the leader's
+/// API.
 pub(super) async fn as_leader(call: &Call<'_>, path: &'static str, request: Request) -> Outcome {
     let leadership = call.api.board.leadership();
     let leading = leadership
@@ -241,7 +242,8 @@ pub(super) async fn as_leader(call: &Call<'_>, path: &'static str, request: Requ
     }
 }
 
-/// Who leads once somebody else than before does; a transfer is done a moment before that shows.
+/// Waits for a leader other than `before`. The new leader is known only shortly after the transfer
+/// completes.
 async fn next_leader(call: &Call<'_>, before: Option<RaftId>) -> Option<RaftId> {
     for _ in 0..limits::TRANSFER_LOOKS {
         let leader = call.api.board.leadership().and_then(|now| now.leader);

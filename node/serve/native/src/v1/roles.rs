@@ -1,4 +1,4 @@
-//! Roles: their weights and quotas, and what they have.
+//! Lists roles with their allocations, and sets their weights and quotas.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Runs: create one, look at it, end it.
+//! Creates, shows and kills runs.
 
 use std::sync::Arc;
 
@@ -130,7 +130,7 @@ fn secrets(given: &[RunSecret]) -> Result<Vec<Secret>, String> {
     Ok(secrets)
 }
 
-/// What its tasks run: with an image, what `docker run` would.
+/// The command of a run's tasks. With an image, it follows the rules of `docker run`.
 fn command(run: &NewRun) -> Result<Command, String> {
     let arguments: Vec<Arc<str>> = run.command.iter().map(|word| Arc::from(&**word)).collect();
     if let Some(image) = &run.image {
@@ -305,7 +305,7 @@ pub(super) fn slot(state: &State, slot: &SlotState) -> RunSlot {
     }
 }
 
-/// As whom the tasks of a run run: a text without letters if that was not said.
+/// The user of a run's tasks, or an empty string if the run names none.
 pub(super) fn user_of(state: &State, run: RunId) -> Option<&str> {
     let run = state.runs.run(run)?;
     Some(run.spec.user.as_deref().unwrap_or_default())

@@ -1,4 +1,4 @@
-//! One task: look at it, read what it wrote, end it.
+//! Shows a task, reads its logs, and kills it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn bad(error: impl Into<String>, hint: &str) -> Box<Reply> {
     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", hint))
 }
 
-/// All tasks of that id that the caller sees, as rows; the ones that have not ended first.
+/// The rows of all visible tasks with this id, the active ones first.
 fn find(state: &State, sight: &Sight, task: &TaskId) -> Vec<TaskSummary> {
     let offers = &state.offers;
     let seen = Seen::new(state, sight);
@@ -51,7 +51,7 @@ fn running_first(mut rows: Vec<TaskSummary>) -> Vec<TaskSummary> {
     rows
 }
 
-/// The one task that is meant.
+/// Resolves a name to one task.
 pub(super) async fn resolve(
     call: &Call<'_>,
     task: &str,
@@ -86,7 +86,7 @@ async fn look_up(call: &Call<'_>, task: TaskId, which: Which) -> Result<Meant, B
         Which::Running => running_first(found),
     };
     match found.as_slice() {
-        // An agent that runs a job by itself tells of its tasks when they are over.
+        // An agent that schedules a job locally reports its tasks only after they have ended.
         [] if view.state.jobs.whereabouts(&task).is_some() => {
             Ok(Meant::Task(jobs_framework(), task))
         }
@@ -110,7 +110,7 @@ async fn look_up(call: &Call<'_>, task: TaskId, which: Which) -> Result<Meant, B
     }
 }
 
-/// Whether a list lets the caller at a task, which is known by its user.
+/// Whether an ACL allows the caller to access a task. ACLs select tasks by their user.
 pub(super) async fn may_touch(
     call: &Call<'_>,
     list: List,
@@ -223,16 +223,16 @@ pub(super) async fn task_logs(call: &Call<'_>, task: &str) -> Outcome {
     }
 }
 
-/// Which tasks a name may mean, where several frameworks have one of that name.
+/// Which tasks a name can refer to if several frameworks have a task with that id.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Which {
-    /// Any of them: one that has ended has its files, too.
+    /// Any of them, because a task that has ended still has its files.
     Any,
     /// Those that have not ended, if there are any.
     Running,
 }
 
-/// What a name means.
+/// What a name resolves to.
 pub(super) enum Meant {
     /// A task.
     Task(FrameworkId, TaskId),

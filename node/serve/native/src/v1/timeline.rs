@@ -1,5 +1,5 @@
-//! The life of one task, in order: out of the recent events as far as they reach back, out of the
-//! ledger's row from before that.
+//! The history of one task, in order. It comes from the retained events, and from the task's ledger
+//! row for the time before them.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use shoal_v1::timeline::{RecordedStep, TaskFit, TaskTimeline, TimelineEntry, Tim
 use super::events::{object, status};
 use super::{Call, Outcome, refusal, runs, task_list};
 
-/// One event with its place.
+/// An event and its position.
 type Told<'a> = (Position, &'a Event);
 
 /// What the ledger has of a task.
@@ -27,7 +27,7 @@ enum Found<'a> {
     Ended(&'a CompletedTask),
     /// A slot of a run that waits, or ended before it was placed.
     Slot(Slot),
-    /// Nothing, or nothing any more.
+    /// The ledger never had the task, or has forgotten it.
     Nothing,
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn timeline(call: &Call<'_>, name: &str) -> Outcome {
         Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", ""))
     })?;
     let view = call.view().await?;
-    // Both look at everything that is kept, which is for no thread that others wait for.
+    // Both steps scan all retained events, which would block an async thread.
     let (board, named) = (Arc::clone(&call.api.board), call.parameter("framework"));
     let (state, wanted, sight) = (Arc::clone(&view.state), task.clone(), call.sight());
     let looked = tokio::task::spawn_blocking(move || {
@@ -94,7 +94,7 @@ fn is_seen(seen: &Seen<'_>, framework: &FrameworkId, task: &TaskId) -> bool {
     }
 }
 
-/// The one framework whose task is meant.
+/// The framework that owns the named task. It must be unique.
 fn whose(
     state: &State,
     kept: &[Arc<EntryEvents>],
@@ -154,7 +154,7 @@ fn find<'a>(state: &'a State, framework: &FrameworkId, task: &TaskId) -> Found<'
     }
 }
 
-/// Everything that a timeline is made of.
+/// The inputs of a timeline.
 struct Story<'a> {
     state: &'a State,
     framework: FrameworkId,
@@ -196,7 +196,7 @@ impl Story<'_> {
         }
     }
 
-    /// The events of this use of the task's id, with what led to it, in order.
+    /// The events of this launch of the task id, and those that led to it, in order.
     fn events(&self) -> Vec<Told<'_>> {
         let about = |what: &EventKind| {
             what.task() == Some(self.task.as_str()) && what.framework() == Some(&self.framework)
@@ -259,7 +259,7 @@ impl Story<'_> {
         (self.framework == runs_framework()).then_some(slot.run)
     }
 
-    /// What only the row tells, because the events do not reach back to it.
+    /// The entries that come from the row, because they are older than the retained events.
     fn of_the_row(&self, events: &[Told<'_>], launched: bool) -> Vec<TimelineEntry> {
         let told = |name: &str| events.iter().any(|(_, event)| event.what.name() == name);
         let mut all = Vec::new();
@@ -298,7 +298,8 @@ impl Story<'_> {
         all.into_iter().map(entry).collect()
     }
 
-    /// The states that the framework was told, or will be, and did not acknowledge.
+    /// The states of the updates that the framework has not acknowledged, whether or not they were
+    /// sent.
     fn unacknowledged(&self) -> Vec<String> {
         match &self.found {
             Found::Live(_, row) => row
@@ -333,7 +334,7 @@ impl Story<'_> {
         })
     }
 
-    /// What cannot be told any more, for people.
+    /// Messages about the parts of the history that are no longer retained.
     fn unknown(&self, launched: bool) -> Vec<String> {
         let mut unknown = Vec::new();
         let placed = !matches!(self.found, Found::Slot(_));

@@ -58,7 +58,8 @@ async fn explanation(call: &Call<'_>, framework: FrameworkId) -> Result<Explanat
     }
 }
 
-/// Of a task that waits no longer, that is said; of anything else what was to be said before.
+/// The error for a name that is not pending: 409 for a known task, 404 for an unknown service path,
+/// and else `otherwise`.
 fn placed(state: &State, seen: &Seen<'_>, name: &str, otherwise: Box<Reply>) -> Box<Reply> {
     let slot = TaskId::new(name).ok().and_then(|id| slot_named(state, &id));
     let tasks = state.offers.tasks().map(|task| &*task.row.assignment);
@@ -87,7 +88,7 @@ fn placed(state: &State, seen: &Seen<'_>, name: &str, otherwise: Box<Reply>) -> 
     ))
 }
 
-/// A run's task of that name that waits, and which agents could hold it.
+/// The pending task of a run with this name, and the agents that could hold it.
 fn waiting(
     state: &State,
     seen: &Seen<'_>,

@@ -1,4 +1,4 @@
-//! Which events a client wants: every condition that is given must hold.
+//! Filters the events of a stream. An event must meet every given condition.
 
 use shoal_api::{AgentId, FrameworkId};
 use shoal_master::EventKind;
@@ -17,7 +17,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Whether the client wants it.
+    /// Whether an event passes the filter.
     pub fn wants(&self, what: &EventKind) -> bool {
         (self.kinds.is_empty() || self.kinds.contains(&what.name()))
             && self
@@ -30,8 +30,7 @@ impl Filter {
 
     /// Reads a list of kinds, separated by commas.
     ///
-    /// # Errors
-    /// The first word that is none.
+    /// The first word that is not an event type.
     pub fn kinds(text: &str) -> Result<Vec<&'static str>, String> {
         let words = text.split(',').map(str::trim).filter(|w| !w.is_empty());
         words

@@ -1,6 +1,6 @@
-//! How an event looks: a JSON object, and the same as a server-sent event.
+//! Formats ledger events as JSON objects and as server-sent events.
 //!
-//! Source of the latter: the HTML standard's "Server-sent events".
+//! Source: the HTML standard, "Server-sent events".
 
 use std::time::Duration;
 
@@ -226,7 +226,7 @@ fn killer(by: KilledBy) -> &'static str {
     }
 }
 
-/// One event for a client of server-sent events.
+/// Appends one event as a server-sent event.
 pub fn sent(at: Position, event: &Event, out: &mut Vec<u8>) {
     let head = format!("id: {at}\nevent: {}\ndata: ", event.what.name());
     out.extend_from_slice(head.as_bytes());
@@ -234,7 +234,7 @@ pub fn sent(at: Position, event: &Event, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\n\n");
 }
 
-/// The first words of a stream, with the position that it begins after.
+/// The start of a stream, with the position after which it begins.
 pub fn opening(at: Position) -> String {
     format!(
         ": events of the ledger\nretry: 1000\nid: {}\n\n",
@@ -242,12 +242,12 @@ pub fn opening(at: Position) -> String {
     )
 }
 
-/// A sign of life that moves the client's position on though nothing is dispatched.
+/// A heartbeat that advances the client's last event id without dispatching an event.
 pub fn heartbeat(at: Position) -> String {
     format!(": heartbeat\nid: {}\n\n", before(at))
 }
 
-/// What a client that goes on at a position has seen.
+/// The last event id of a client that resumes at `at`.
 fn before(at: Position) -> String {
     match at.number.checked_sub(1) {
         Some(number) => Position { number, ..at }.to_string(),
@@ -255,7 +255,7 @@ fn before(at: Position) -> String {
     }
 }
 
-/// The end of a stream whose client fell behind what is kept.
+/// The last event of a stream whose client has fallen behind the retained events.
 pub fn gap(asked: Position, oldest: Position) -> String {
     let gap = EventGap {
         kind: "gap".to_owned(),

@@ -1,8 +1,8 @@
-//! `GET /shoal/v1/events`: what the ledger did, as server-sent events, from any master.
+//! `GET /shoal/v1/events`: streams the ledger's events as server-sent events, from any master.
 //!
-//! A client says where it wants to begin and is sent everything from there on; one that falls behind
-//! what is kept is told so and has to begin anew. Nobody waits for a client: it is read out of the
-//! ring at its own pace (`reader`), and closed if it does not read.
+//! A client chooses a start position, and receives every event from there on. If it falls behind
+//! the retained events, it is notified and must start again. A slow client blocks nothing: it reads
+//! from the ring buffer at its own pace (`reader`), and is disconnected if it stops reading.
 
 mod filter;
 mod form;
@@ -32,10 +32,10 @@ pub use filter::Filter;
 pub use form::{object, status};
 use shoal_master_shell::events::ring::Gone;
 
-/// What a client of server-sent events sends when it comes again: it has seen this.
+/// The header with which a reconnecting client names the last event that it received.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-/// Where to begin, as a client says it.
+/// The start position that a client requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum From {
     Oldest,
@@ -51,7 +51,7 @@ fn number(text: &str) -> Option<Position> {
     })
 }
 
-/// The position after what was seen: `INDEX.NUMBER` is one event, `INDEX` the whole entry.
+/// The position after an event id. `INDEX.NUMBER` is one event, and `INDEX` a whole log entry.
 fn after(seen: &str) -> Option<Position> {
     let at = number(seen)?;
     Some(match seen.contains('.') {
@@ -79,7 +79,8 @@ pub(super) async fn events(call: &Call<'_>) -> Outcome {
     };
     let ring = call.api.board.events();
     let news = ring.listen();
-    // What is asked for may be on its way here; what no ledger has is refused.
+    // This master may lag behind the requested position. A position beyond the current ledger is
+    // refused.
     let ahead = matches!(from, From::At(at) if at.index > ring.end().index);
     let until = if ahead || !follow {
         let index = call.view().await?.index;
@@ -165,7 +166,7 @@ async fn event_filter(call: &Call<'_>) -> Result<Filter, Box<Reply>> {
 }
 
 fn bad(error: String, hint: &str) -> Box<Reply> {
-    // What the client sent is in there, however long.
+    // The error quotes the client's input, which can be long.
     let error: String = error.chars().take(200).collect();
     Box::new(reply::problem(StatusCode::BAD_REQUEST, error, "", hint))
 }
@@ -217,12 +218,13 @@ fn full() -> Box<Reply> {
 struct Pump {
     board: Arc<StatusCache>,
     filter: Filter,
-    /// What was looked at ends before this.
+    /// The position of the next event to examine.
     at: Position,
-    /// Where to end, if not never.
+    /// Where the stream ends. `None` if it follows new events.
     until: Option<Position>,
     reader: Reader,
-    /// What a client sees that does not see everything, and who tells what events are about.
+    /// For a client with limited visibility: its filter, and the master whose ledger shows the
+    /// owner of each event.
     eyes: Option<(Sight, Mailbox)>,
 }
 
@@ -276,7 +278,8 @@ impl Pump {
             if self.until.is_some_and(|end| idle || self.at >= end) {
                 return Ok(());
             }
-            // Also where the filter lets nothing through for long: the position moves on.
+            // The client's position must advance even if no event passes the filter for a long
+            // time.
             if self.reader.is_due() {
                 self.reader.send(form::heartbeat(self.at).into()).await?;
             }
@@ -287,7 +290,7 @@ impl Pump {
     }
 }
 
-/// The ledger as it is here, which has all that the ring has.
+/// This master's copy of the ledger, which is at least as recent as the ring buffer.
 async fn now(master: &Mailbox) -> Result<View, Ended> {
     let Answer::State(view) = master.ask(shoal_master::Request::ReadStale).await else {
         return Err(Ended::Leaderless);

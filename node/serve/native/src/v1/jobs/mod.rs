@@ -181,7 +181,7 @@ fn job_named<'a>(
         })
 }
 
-/// The times that are to be made up for.
+/// The scheduled times that a backfill must run.
 fn missing(jobs: &Jobs, row: &JobRow, request: &BackfillJob) -> Result<Vec<Timestamp>, Box<Reply>> {
     let &BackfillJob { from, to, all } = request;
     let Trigger::Schedule(schedule) = &row.spec.trigger else {
@@ -213,7 +213,7 @@ fn bad(why: String) -> Box<Reply> {
     Box::new(reply::problem(StatusCode::BAD_REQUEST, why, "", ""))
 }
 
-/// Beyond its range a time is the end of it.
+/// Converts seconds since 1970, and saturates at the bounds of a timestamp.
 fn time(seconds: f64) -> Timestamp {
     Timestamp::from_nanos((seconds * 1e9) as i64)
 }
@@ -242,7 +242,7 @@ fn run_arguments(request: RunJob, row: &JobRow) -> Result<Option<Arc<str>>, Box<
     Ok((!stored.is_empty()).then(|| stored.into()))
 }
 
-/// When the last run was due that did not succeed, and after which none did for the same time.
+/// The latest scheduled time whose run was unsuccessful, and that has no successful rerun.
 fn last_bad(jobs: &Jobs, name: &JobName, row: &JobRow) -> Result<Timestamp, Box<Reply>> {
     let ended: Vec<&EndedRow> = jobs.ended_of(row.number).map(|(_, run)| run).collect();
     let is_good = |at| {

@@ -54,7 +54,7 @@ pub(super) fn select_volumes(
     Ok(all)
 }
 
-/// As [`Self::select_volumes`], for a request that acts on one instance.
+/// As [`select_volumes`], for a request that acts on one instance.
 pub(super) fn select_group(
     call: &Call<'_>,
     state: &State,
