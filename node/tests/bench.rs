@@ -1,5 +1,5 @@
-//! `shoal bench` from outside: what it prints, that its page knows all of it, that nothing is left.
-//! No figure is judged here.
+//! Tests the output of `shoal bench`, that its page documents all of it, and that it cleans up. No
+//! measured value is checked.
 
 use std::path::Path;
 use std::process::{Command, Output};

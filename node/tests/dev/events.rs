@@ -1,4 +1,4 @@
-//! The events of the ledger, as clients of real masters get them.
+//! The ledger's event stream, as clients of real masters receive it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -16,7 +16,7 @@ fn lines(output: &[u8]) -> Vec<Value> {
         .collect()
 }
 
-/// An answer of the API to a GET with some more headers.
+/// Sends a GET with extra headers, and returns the response.
 fn get(address: &str, path: &str, headers: &str) -> String {
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
     let mut stream = TcpStream::connect(address).unwrap();
@@ -90,7 +90,7 @@ fn events_are_the_same_at_every_master_and_go_on_from_any() {
     dev.end();
 }
 
-/// Seen at one master, gone on at another: nothing twice, nothing missed.
+/// A stream that resumes at another master neither repeats nor skips an event.
 fn resumes_at(master: &str, told: &[Value]) {
     let seen = told[0]["id"].as_str().unwrap();
     let path = "/shoal/v1/events?from=oldest&follow=false&task=job.1.0";

@@ -20,7 +20,7 @@ use shoal_fixture::cluster::{Cluster, DEV};
 use shoal_fixture::wait::eventually;
 
 const SHOAL: &str = env!("CARGO_BIN_EXE_shoal");
-/// Far longer than anything takes, so that a slow machine is not a failure.
+/// A generous timeout, so that a slow machine does not fail a test.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// All processes that have the cluster's directory in their command line or environment.
@@ -65,7 +65,7 @@ fn wait_for_end(processes: &[(Pid, rustix::fd::OwnedFd)]) {
 
 fn open(pids: &[Pid]) -> Vec<(Pid, rustix::fd::OwnedFd)> {
     let open = pids.iter().filter_map(|pid| {
-        // One that has ended meanwhile needs no waiting for.
+        // Skips a process that has already exited.
         Some((*pid, pidfd_open(*pid, PidfdFlags::empty()).ok()?))
     });
     open.collect()
@@ -232,7 +232,7 @@ fn data_of_another_cluster_is_refused() {
     assert!(there.stop(DEV, Signal::TERM).success());
     let seed = here.api().replace(":5050", ":7946");
     let folder = there.data().join("master1");
-    // With the key of its own cluster it would not even be heard.
+    // With the key of its own cluster, its gossip could not even be decrypted.
     fs::remove_file(folder.join("keyring.json")).unwrap();
     let key = here.data().join("gossip-key");
     let gossip = there.api().replace(":5050", ":7946");
@@ -293,7 +293,7 @@ fn strangers_need_a_word() {
     );
 }
 
-/// Sends bytes, and gives the first line of the answer.
+/// Sends bytes, and returns the first line of the response.
 fn ask(api: &str, request: &[u8]) -> String {
     let mut stream = TcpStream::connect(api).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();

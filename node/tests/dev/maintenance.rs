@@ -1,4 +1,5 @@
-//! A machine that is maintained: planned for, taken down, up again, by the command line and by Mesos' tools.
+//! Schedules, starts and ends the maintenance of a machine, through the command line and Mesos'
+//! API.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Cluster, PATIENCE, eventually, text};
 
-/// Status and body of a request; an empty body is none.
+/// Sends a request, and returns the status and the body. An empty `body` is omitted.
 fn ask(dev: &Cluster, method: &str, path: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(dev.api()).unwrap();
     let length = body.len();
@@ -23,10 +24,10 @@ fn ask(dev: &Cluster, method: &str, path: &str, body: &str) -> (u16, String) {
     (status, body.to_owned())
 }
 
-/// A framework, or an operator, that reads what it is told.
+/// The event stream of a framework or an operator.
 struct Guest {
     stream: BufReader<TcpStream>,
-    /// Of the answer to its subscription; empty for an operator.
+    /// The stream id from the subscription's response. Empty for an operator.
     id: String,
 }
 
@@ -61,7 +62,7 @@ impl Guest {
         }
     }
 
-    /// The next event of that type. Chunks and records end with lines; the events have none inside.
+    /// The next event of this type. Chunks and records end with a newline, and events contain none.
     fn next(&mut self, kind: &str) -> Value {
         loop {
             let mut line = String::new();
@@ -138,7 +139,7 @@ fn a_framework_is_asked_about_a_maintenance_and_its_answer_is_shown() {
         (&said["status"], &said["framework_id"]),
         (&json!("ACCEPT"), &framework)
     );
-    // It is asked again, until the maintenance is called off.
+    // The inverse offer is repeated until the maintenance is cancelled.
     let again = guest.next("INVERSE_OFFERS")["inverse_offers"]["inverse_offers"][0].clone();
     assert_ne!(again["id"], asked["id"]);
     update(&json!([]));

@@ -1,4 +1,4 @@
-//! What an operator looks at and does, by the commands that he would type.
+//! The commands with which an operator inspects and changes a cluster.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! The commands that take a whole project, and the spellings that other tools have taught.
+//! The commands that take a whole project, and the aliases that users know from other tools.
 
 use std::fs;
 

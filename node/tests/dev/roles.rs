@@ -1,4 +1,4 @@
-//! What operators say of roles, and what is offered then.
+//! The settings of roles, and their effect on offers.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -17,7 +17,7 @@ fn with_an_agent() -> Cluster {
     dev
 }
 
-/// One request of version 0 or 1: the status, and the body of the answer.
+/// Sends a request to the v0 or v1 API, and returns the status and the body.
 fn ask(dev: &Cluster, method: &str, path: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(dev.api()).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -89,7 +89,7 @@ fn quotas_are_set_shown_and_kept_to() {
     let much = r#"{"role":"web","guarantees":{"cpus":{"value":3}}}"#;
     let why = "Invalid QuotaConfig: total quota guarantees 'cpus:3' exceed cluster capacity 'cpus:2; mem:512' (use 'force' flag to bypass this check)";
     assert_eq!(update(much), (400, why.to_owned()));
-    // What runs without a framework of its own has the role *.
+    // Tasks of the built-in frameworks have the role `*`.
     let half = r#"{"role":"*","limits":{"cpus":{"value":1}}}"#;
     assert_eq!(update(half), (200, String::new()));
     let run = [
@@ -172,7 +172,7 @@ fn why_a_task_waits_is_told() {
     let run = ["run", "--detach", "--name", "held", "--", "true"];
     assert!(dev.output(&run).status.success());
     let why = loop {
-        // Nothing is counted before the offers that the run declined are back.
+        // The counts appear only after the offers that the run declined have been returned.
         let why = dev.json(&["why", "held.1.0"]);
         if why["offers"] == 0 && why["roles"][0]["agents"]["being_offered"] == 0 {
             break why;

@@ -1,4 +1,4 @@
-//! GPUs, played by devices that every machine has.
+//! GPU isolation, with devices that every machine has as fake GPUs.
 
 use shoal_agent_shell::settings::gpus::Gpu;
 use shoal_agent_shell::settings::isolation::Isolator;
@@ -7,7 +7,7 @@ use super::isolation::isolated;
 use super::storage::launch;
 use super::*;
 
-/// Ends with 1 where the first is found, with 2 where the second is, and with 3 for both.
+/// Exits with 1 if it finds the first device, 2 for the second, and 3 for both.
 const LOOK: &str =
     "a=$(head -c 1 /dev/zero | wc -c); b=$(head -c 1 /dev/full | wc -c); set $((a + 2 * b))";
 

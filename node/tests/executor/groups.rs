@@ -1,4 +1,4 @@
-//! Groups of tasks for which their framework brings no program: the agent is their executor.
+//! Task groups without a custom executor, for which the agent acts as the default executor.
 
 use shoal_api::executor::{Group, Host};
 use shoal_api::task::{Demand, SharedFolder, Uri};
@@ -8,8 +8,8 @@ use shoal_api::{
 
 use super::*;
 
-/// Launches tasks as one, each with a name, a line of shell and demands, under an executor with these resources, whose
-/// launch is the one before theirs. Gives that back.
+/// Launches a task group under an executor with these resources. Each task has a name, a shell
+/// command and demands. The executor's launch index precedes theirs. Returns the executor.
 pub fn launch_group(
     life: &Life,
     session: &mut Session,
@@ -45,7 +45,7 @@ pub fn launch_group(
     executor
 }
 
-/// Until such a group of one has ended, and its executor with it.
+/// Waits until a group of one task and its executor have ended.
 fn finishes(life: &Life, session: &mut Session, executor: &TaskKey, task: &TaskKey) {
     let updates = life.updates(session, 6);
     for key in [executor, task] {
@@ -76,7 +76,7 @@ fn a_task_of_a_group_has_its_files() {
     finishes(&life, &mut session, &executor, &key("reader", 8));
 }
 
-/// As pods have them: the executor has the volume, and its tasks find it where each wants it.
+/// As in a pod, the executor owns the volume, and each task mounts it at its own path.
 #[test]
 fn a_volume_of_an_executor_is_there_for_its_tasks_and_outlives_them() {
     let home = Home::new();

@@ -1,4 +1,4 @@
-//! What a task tries that wants out, under a user without rights, and what it finds.
+//! Checks which attempts of an unprivileged task to escape its isolation succeed.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command as Program;
@@ -11,9 +11,10 @@ use shoal_api::{Amount, Disk, Reservation, Resource, Terms, Value, Volume};
 use super::isolation::{groups, isolated, until};
 use super::*;
 
-/// What is tried, and a line of shell that succeeds if it can be done. `VICTIM` is a process of another
-/// task with `VICTIMS` as sandbox, `MARK` the name of files beside it, `MEMORY` and `PIDS` are control groups
-/// of the task, `DATA` is its agent's folder, and `ID` tells who runs it, and belongs to root.
+/// Each probe's name, and a shell command that succeeds if the escape works. `VICTIM` is a process
+/// of another task, `VICTIMS` its sandbox, and `MARK` the name of files beside it. `MEMORY` and
+/// `PIDS` are the task's cgroups, `DATA` is the agent's directory, and `ID` is a program owned by
+/// root that prints its user.
 const PROBES: [(&str, &str); 27] = [
     (
         "sees a task",
@@ -80,25 +81,25 @@ const PROBES: [(&str, &str); 27] = [
     ),
 ];
 
-/// Removed with the test.
+/// Files that are removed when the test ends.
 struct Marks(Vec<PathBuf>);
 
 impl Drop for Marks {
     fn drop(&mut self) {
         for mark in &self.0 {
-            // It may not have been made.
+            // The file may not exist.
             let _ = fs::remove_file(mark);
         }
     }
 }
 
-/// What succeeds of a hostile task under these isolators.
+/// The probes that succeed under these isolators.
 fn escapes(isolators: &[Isolator]) -> Option<BTreeSet<String>> {
     if !shoal_testkit::require_tool("pgrep") {
         return None;
     }
     let mut home = isolated(isolators)?;
-    // Not in the folder that the task sees as another one.
+    // Outside `/tmp`, which is private in the task.
     home.dir = tempfile::Builder::new()
         .permissions(fs::Permissions::from_mode(0o755))
         .tempdir_in("/var/tmp")
@@ -147,14 +148,14 @@ fn escapes(isolators: &[Isolator]) -> Option<BTreeSet<String>> {
     let out = String::from_utf8(piece.bytes.to_vec()).unwrap();
     let mut found: BTreeSet<String> = out.lines().map(str::to_owned).collect();
     assert!(found.remove("over"), "{out}");
-    // Whatever it tried, the other one still runs.
+    // The victim survives all probes.
     assert_eq!(life.executor.status.borrow().running, 1);
     drop(life);
     drop(home);
     Some(found)
 }
 
-/// What the machine is to a task of this agent.
+/// The values of the probes' variables for a task of this agent.
 fn surroundings(home: &Home) -> Vec<(&'static str, String)> {
     let victims = fs::canonicalize(home.runs("victim").join("latest")).unwrap();
     let mut known = vec![
@@ -187,9 +188,9 @@ fn surroundings(home: &Home) -> Vec<(&'static str, String)> {
     known
 }
 
-/// Tries everything and says what succeeded.
+/// A script that runs all probes, and prints those that succeed.
 fn script(known: &[(&str, String)]) -> String {
-    // Some of it would harm the machine if it were root's.
+    // Some probes would harm the machine if they ran as root.
     let mut script = "test $(id -u) != 0 || exit 9\n".to_owned();
     for (name, value) in known {
         script.push_str(&format!("{name}='{value}'\n"));
@@ -202,7 +203,7 @@ fn script(known: &[(&str, String)]) -> String {
     script
 }
 
-/// Launches a shell script as a user without rights.
+/// Launches a shell script as an unprivileged user.
 fn launch(life: &Life, session: &mut Session, key: &TaskKey, script: &str, demands: &[Demand]) {
     let mut assignment = assignment(key, shell(script));
     let spec = Arc::make_mut(&mut assignment.spec);
@@ -234,7 +235,7 @@ fn a_plain_task_finds_some() {
     let Some(found) = escapes(&[Isolator::Posix]) else {
         return;
     };
-    // Else the probes show nothing.
+    // These must succeed without isolation, or the probes prove nothing.
     for name in [
         "sees a task",
         "signals a task",
@@ -271,7 +272,7 @@ fn a_task_of_its_own_namespaces_has_its_sandbox_and_hears_that_it_is_to_end() {
     let kill = MasterMessage::Kill {
         fence,
         task,
-        // It does not handle TERM, which the kernel would not give it.
+        // It has no handler for TERM, so the kernel would not deliver that signal to PID 1.
         grace: Some(Duration::from_secs(3600)),
     };
     life.say(&mut session, kill);

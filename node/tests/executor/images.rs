@@ -1,4 +1,4 @@
-//! Tasks in the files of an image, which has programs of this machine.
+//! Tasks in an image that is built from this machine's programs.
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -66,7 +66,7 @@ fn save(folder: &Path, capable: Option<&str>) {
         },
         "rootfs": { "type": "layers", "diff_ids": vec![format!("sha256:{sum}"); 2] },
     });
-    // Layers that are alike are common: whatever changes nothing makes an empty one.
+    // Duplicate layers are common, because each build step without changes makes an empty one.
     let manifest = json!([{ "Config": "c", "RepoTags": ["shop:1"], "Layers": ["l", "l"] }]);
     let text = |document: Value| document.to_string().into_bytes();
     let whole = [
@@ -77,7 +77,7 @@ fn save(folder: &Path, capable: Option<&str>) {
     fs::write(folder.join("shop.tar"), archive(whole.to_vec())).unwrap();
 }
 
-/// Has an agent find that image.
+/// Makes that image available to an agent.
 pub fn provide(home: &mut Home) {
     save(home.dir.path(), None);
     let sources = Sources {
@@ -94,14 +94,15 @@ fn start(life: &Life, session: &mut Session, task: &TaskKey, image: &str, line: 
     launch(life, session, task, Command::Image { arguments }, &[demand]);
 }
 
-/// Runs tasks one after the other, until one has had layers that were stacked ahead. None finds what the last one wrote.
+/// Runs tasks in turn, until one gets layers that were mounted in advance. No task may see the
+/// previous one's writes.
 fn follow(home: &Home, life: &mut Life, session: &mut Session) {
     let line = "set -e; test ! -e /tmp/new; echo x > /tmp/new; grep ' / / ' /proc/self/mountinfo";
     for number in 10..30 {
-        // It is there for a second only, which a slow machine may miss.
+        // The mount exists for only a second, which a slow machine may miss.
         until("layers are stacked", || {
             let mut left = fs::read_dir(home.data().join("images/new")).unwrap();
-            // Not those of the last task, which are about to go.
+            // Skips the layers of the last task, which are about to be removed.
             left.any(|folder| {
                 let has = |name| folder.as_ref().unwrap().path().join(name).exists();
                 !has("changes/tmp") && !has("work/work") && has("work/ahead")

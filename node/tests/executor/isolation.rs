@@ -1,4 +1,4 @@
-//! Tasks that are held to what they asked for, on the control groups of this machine.
+//! Resource limits of tasks, enforced by this machine's cgroups.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +17,7 @@ use shoal_client::exec::{Frame, Frames, Outcome, Wanted};
 
 use super::*;
 
-/// An agent that isolates its tasks by these; nothing where this machine or user cannot.
+/// An agent with these isolators. `None` if this machine or user cannot use them.
 pub fn isolated(isolators: &[Isolator]) -> Option<Home> {
     if !rustix::process::getuid().is_root() {
         shoal_testkit::skip("needs root to create cgroups");
@@ -32,7 +32,7 @@ pub fn isolated(isolators: &[Isolator]) -> Option<Home> {
     Some(home)
 }
 
-/// The folders of all control groups of an agent's tasks.
+/// The directories of all cgroups of an agent's tasks.
 pub fn groups(home: &Home) -> BTreeSet<PathBuf> {
     let task = Resources::parse("cpus:1;mem:64").unwrap();
     let one = (home.isolation).groups(home.node, LaunchIndex(1), &task, ResourceLimits::default());
@@ -72,7 +72,7 @@ fn a_task_that_uses_too_much_memory_fails_and_says_so() {
     let (hog, neighbour) = (key("hog", 1), key("neighbour", 2));
     life.launch(&mut session, &neighbour, shell("exec sleep 1000"));
     life.updates(&mut session, 2);
-    // A line without an end.
+    // `tail` buffers an endless line.
     life.launch(&mut session, &hog, shell("exec tail /dev/zero"));
     let last = life.updates(&mut session, 3).remove(2);
     assert_eq!((&last.task, last.state), (&hog, TaskState::Failed));
@@ -86,7 +86,7 @@ fn a_task_that_uses_too_much_memory_fails_and_says_so() {
         "{}",
         last.message
     );
-    // Its groups go; those of the other stay.
+    // Its cgroups are removed, and those of the other task stay.
     until("the groups are gone", || groups(&home).len() == 1);
     assert_eq!(life.executor.status.borrow().running, 1);
 }
@@ -164,14 +164,14 @@ fn what_a_task_does_on_disks_is_counted_in_a_group_of_its_own() {
     };
     let mut life = Life::start(&home, 1);
     let mut session = life.session();
-    // Version 2 names no controllers there.
+    // With cgroup v2, this file names no controllers.
     let line = "grep -Eq '[:,]blkio[:,].*/shoal/|^0::.*/shoal/' /proc/self/cgroup";
     life.launch(&mut session, &key("counted", 1), shell(line));
     let last = life.updates(&mut session, 3).remove(2);
     assert_eq!(last.state, TaskState::Finished, "{last:?}");
 }
 
-/// Launches a task that asks for these, too.
+/// Launches a task with additional demands.
 pub fn launch(
     life: &Life,
     session: &mut Session,
@@ -192,7 +192,7 @@ fn a_task_may_use_what_its_limits_say() {
     };
     let mut life = Life::start(&home, 1);
     let mut session = life.session();
-    // Twice as much as a task may use that asks for little.
+    // Twice the memory limit of a task with a small request.
     let line = "test $(head -c 67108864 /dev/zero | tail -c 67108864 | wc -c) = 67108864";
     let mem = |most| ResourceLimits {
         cpus: Some(Ceiling::Amount(Amount(1500))),
@@ -328,7 +328,7 @@ fn what_leaves_its_process_group_ends_with_its_task() {
     });
     let pid = fs::read_to_string(&left).unwrap();
     assert!(alive(&pid));
-    // Nor does it need an agent for that, or the keeper that started it.
+    // This also works without the agent, and without the keeper that started the task.
     life.crash();
     rustix::process::kill_process(keeper_pid(&home), rustix::process::Signal::KILL).unwrap();
     fs::write(&gate, "go\n").unwrap();
@@ -423,7 +423,7 @@ fn what_looks_at_a_task_is_held_with_it() {
     assert!(!seen.contains(ours.to_str().unwrap()), "{seen}");
 }
 
-/// Runs a line in a task as `shoal exec` does; gives back what it wrote, and how it ended.
+/// Runs a shell command in a task as `shoal exec` does. Returns its output and its exit status.
 pub async fn run_in(
     window: &runtime::AgentHandle,
     task: &TaskKey,
@@ -464,7 +464,7 @@ pub async fn run_in(
 fn a_command_in_a_task_ends_with_what_it_started() {
     for isolators in [
         &[Isolator::Pids(40), Isolator::Namespaces][..],
-        // Nobody can find there what is left, and nobody waits for it.
+        // Without a cgroup, leftover processes cannot be found, and nothing waits for them.
         &[Isolator::Namespaces],
     ] {
         let Some(home) = isolated(isolators) else {

@@ -1,4 +1,5 @@
-//! An agent with real processes, a real disk and a real connection; the master is played by the test.
+//! Tests an agent with real processes, a real disk and a real connection. The test acts as the
+//! master.
 
 mod checks;
 mod containers;
@@ -51,15 +52,15 @@ const AGENT: AgentId = AgentId {
     number: 3,
 };
 
-/// Where an agent lives, through all its lives.
+/// The state of an agent that survives its restarts.
 struct Home {
     dir: tempfile::TempDir,
     /// Keeper and tasks end when this is dropped.
     _line: UnixStream,
     far: OwnedFd,
-    /// What a keeper runs.
+    /// The keeper's binary.
     program: PathBuf,
-    /// By which the groups of its tasks are known on the machine.
+    /// Identifies the cgroups of its tasks on the machine.
     node: NodeId,
     isolation: Arc<Isolation>,
     storage: Storage,
@@ -91,7 +92,7 @@ impl Home {
     }
 }
 
-/// One life of an agent, and the master that it talks to.
+/// One run of an agent, and the master that it connects to.
 struct Life {
     runtime: Runtime,
     executor: AgentRuntime,
@@ -157,7 +158,7 @@ impl Life {
                 send,
                 served,
             ));
-            // The first master listed is not there: the second is dialled.
+            // The first listed master is absent, so the agent dials the second.
             let dead = absent_master.local_addr().unwrap().port();
             let masters = [dead, port].map(|port| HostPort::new("127.0.0.1", port));
             let (_, masters) = watch::channel(masters.to_vec());
@@ -223,7 +224,7 @@ impl Life {
         self.say(session, MasterMessage::Launch { fence, assignment });
     }
 
-    /// The next updates, so many; each is made durable.
+    /// Receives the next `count` updates, and confirms each as durable.
     fn updates(&self, session: &mut Session, count: usize) -> Vec<StatusUpdate> {
         let all = async {
             let mut updates = Vec::new();
@@ -257,7 +258,7 @@ impl Life {
         self.runtime.block_on(patient).unwrap()
     }
 
-    /// Ends this life without a word, as a SIGKILL does.
+    /// Stops the agent abruptly, as SIGKILL does.
     fn crash(self) {
         self.runtime.shutdown_background();
     }
@@ -290,7 +291,7 @@ impl Session {
                 self.durable(&update).await;
                 return update;
             }
-            // Agents leave a master that says nothing.
+            // An agent disconnects from a silent master.
             let next = tokio::time::timeout(Duration::from_secs(3), self.next());
             if next.await.is_err() {
                 self.say(MasterMessage::Ping).await;
@@ -388,7 +389,7 @@ fn seen(updates: &[StatusUpdate]) -> Vec<(TaskState, &str)> {
     updates.iter().map(|u| (u.state, &*u.message)).collect()
 }
 
-/// A FIFO on which a task waits until the test lets it go on.
+/// A FIFO on which a task blocks until the test releases it.
 fn gate(home: &Home) -> PathBuf {
     let path = home.dir.path().join("gate");
     rustix::fs::mknodat(
@@ -461,11 +462,11 @@ fn tasks_survive_a_crash_of_the_agent() {
         let tasks = &session.hello.tasks;
         tasks.iter().find(|t| t.assignment.key == *key).cloned()
     };
-    // What the ledger had of it may not have been written down.
+    // The agent may not have persisted which updates the ledger already has.
     let of_runs = report(&session, &runs).unwrap();
     assert_eq!(of_runs.state, TaskState::Running);
     assert!(of_runs.updates.len() <= 2);
-    // Nor the other launch.
+    // It may not have persisted the other launch either.
     let of_ends = report(&session, &ends);
     if of_ends.is_none() {
         life.launch(&mut session, &ends, shell("echo once >> ../../../mark"));
@@ -497,7 +498,7 @@ fn each_task_runs_once_however_often_the_agent_dies() {
         let mut life = Life::with(&home, number, "cpus:100;mem:10240").unwrap();
         let mut session = life.session();
         let reports = session.hello.tasks.clone();
-        // As a master does: what should run and is not reported is launched.
+        // Like a master, launches the expected tasks that the agent does not report.
         let reported: BTreeSet<&TaskKey> = reports.iter().map(|r| &r.assignment.key).collect();
         for task in all.iter().filter(|task| !reported.contains(task)) {
             let line = format!("echo {} >> {}", task.task, marks.display());
@@ -540,7 +541,7 @@ fn a_dead_keeper_is_replaced() {
     life.updates(&mut session, 2);
     let keeper = keeper_pid(&home);
     rustix::process::kill_process(keeper, rustix::process::Signal::KILL).unwrap();
-    // The next one starts tasks, and watches those of the dead one.
+    // The new keeper starts tasks, and watches those of the dead keeper.
     life.launch(&mut session, &key("u", 2), shell("exit 0"));
     let updates = life.updates(&mut session, 3);
     assert_eq!(updates[2].state, TaskState::Finished);
@@ -630,7 +631,7 @@ fn a_kill_asks_first_and_insists_later() {
     kill(&mut session, &stubborn, Some(Duration::from_millis(200)));
     let last = life.updates(&mut session, 1).remove(0);
     assert_eq!(last.state, TaskState::Killed);
-    // A task that never came is answered too.
+    // The kill of an unknown task is answered too.
     kill(&mut session, &key("never", 9), None);
     let last = life.updates(&mut session, 1).remove(0);
     assert_eq!(last.state, TaskState::Killed);

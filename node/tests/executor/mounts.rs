@@ -1,4 +1,4 @@
-//! What tasks find at paths of their own, as an ordinary user.
+//! The mounts of tasks that run as an unprivileged user.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -17,7 +17,7 @@ fn mounted(at: &str, read_only: bool, what: Mount) -> Mounted {
     }
 }
 
-/// An agent that lets tasks have a folder of this test, and another one to read.
+/// An agent that lets tasks mount one directory of this test for writing, and another read-only.
 fn generous(isolators: &[Isolator]) -> Option<(Home, tempfile::TempDir)> {
     let mut home = isolated(isolators)?;
     let machine = tempfile::tempdir_in("/var").unwrap();
@@ -37,7 +37,7 @@ fn generous(isolators: &[Isolator]) -> Option<(Home, tempfile::TempDir)> {
     Some((home, machine))
 }
 
-/// Runs a line with these as nobody, and says how it ended.
+/// Runs a shell command with these mounts as the user `nobody`, and returns its result.
 fn run(
     life: &mut Life,
     session: &mut Session,

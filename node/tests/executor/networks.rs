@@ -1,5 +1,5 @@
-//! Networks of tasks' own: the agent's bridge, and those of plugins. They are known to the agent's next life, and gone
-//! with the task.
+//! Container networks: the agent's bridge and CNI plugins. They survive an agent restart, and are
+//! removed with the task.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -19,7 +19,7 @@ use super::groups::launch_group;
 use super::isolation::{isolated, launch, until};
 use super::*;
 
-/// An agent with these networks; nothing where this machine or user cannot make any.
+/// An agent with these networks. `None` if this machine or user cannot create networks.
 fn connected(told: impl FnOnce(&Path) -> Networking) -> Option<Home> {
     let mut home = isolated(&[Isolator::Posix])?;
     let missing = network::missing();
@@ -32,12 +32,12 @@ fn connected(told: impl FnOnce(&Path) -> Networking) -> Option<Home> {
     Some(home)
 }
 
-/// Does something in the network of a process.
+/// Runs `work` in the network namespace of a process.
 pub fn within<T: Send + 'static>(pid: u32, work: impl FnOnce() -> T + Send + 'static) -> T {
     in_namespace(&format!("/proc/{pid}/ns/net"), work)
 }
 
-/// Does something in the network namespace at this path.
+/// Runs `work` in the network namespace at this path.
 pub fn in_namespace<T: Send + 'static>(path: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
     let space = File::open(path).unwrap();
     let thread = std::thread::spawn(move || {
@@ -48,13 +48,13 @@ pub fn in_namespace<T: Send + 'static>(path: &str, work: impl FnOnce() -> T + Se
     thread.join().unwrap()
 }
 
-/// A port of this machine that nobody listens on.
+/// An unused port of this machine.
 fn free_port() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().port()
 }
 
-/// Until a task has ended, and nothing of its network is left.
+/// Waits until a task has ended and its network is cleaned up.
 fn end(life: &Life, session: &mut Session, home: &Home, task: &TaskKey) {
     let kill = MasterMessage::Kill {
         fence: session.fence,
@@ -73,7 +73,7 @@ fn end(life: &Life, session: &mut Session, home: &Home, task: &TaskKey) {
     });
 }
 
-/// Starts a task in this network; its first process, and where it is found.
+/// Starts a task in this network, and returns its first process and its address.
 fn run(
     life: &Life,
     session: &mut Session,
@@ -156,7 +156,7 @@ fn ports_of_the_machine_lead_to_tasks_in_its_bridge() {
     let (length, from) = datagrams.recv_from(&mut bytes).unwrap();
     datagrams.send_to(&bytes[..length], from).unwrap();
     assert_eq!(client.recv(&mut bytes).unwrap(), 4);
-    // A later life of the agent knows who has which address.
+    // A restarted agent recovers the assigned addresses.
     life.crash();
     let mut life = Life::start(&home, 2);
     let mut session = life.session();
@@ -169,7 +169,7 @@ fn ports_of_the_machine_lead_to_tasks_in_its_bridge() {
     within(pid, move || {
         TcpStream::connect_timeout(&to, PATIENCE).unwrap()
     });
-    // The bridge goes with the last of them.
+    // The bridge is removed with its last task.
     let device = Path::new("/sys/class/net").join(reload_firewall(&home, port));
     client.send(b"ping").unwrap();
     end(&life, &mut session, &home, &task);
@@ -231,7 +231,7 @@ fn tasks_of_a_group_find_each_other_on_their_own_machine() {
     until("their network is gone", || !space.exists());
 }
 
-/// What stands for the plugins where Debian's are not there: it gives an address, and takes it back.
+/// A fake CNI plugin, for machines without Debian's. It assigns and releases an address.
 const STAND_IN: &str = r#"#!/bin/sh
 folder=$(dirname "$0")/ipam/far
 mkdir -p "$folder"
@@ -256,7 +256,7 @@ fn plugins_connect_tasks_and_are_told_of_their_end() {
         fs::write(folder.join("far.conf"), config.to_string()).unwrap();
         let has_plugins = Path::new(DEBIAN).join("ptp").exists();
         if !has_plugins {
-            // By another process: one that is just being started by this one would have the file open.
+            // Another process writes it, because a concurrent fork could inherit the open file.
             let program = folder.join("ptp");
             let mut writer = std::process::Command::new("sh")
                 .args(["-c", r#"cat > "$0" && chmod 755 "$0""#])
@@ -287,7 +287,7 @@ fn plugins_connect_tasks_and_are_told_of_their_end() {
         name: Some(Arc::from("far")),
         ..Network::default()
     };
-    // The kernel's names of networks are the whole machine's, and tests run at once: launches are no other test's.
+    // Network names are machine-wide, so concurrent tests use different launch indexes.
     let task = key("t", 11);
     let (_, joined) = run(&life, &mut session, &task, "exec sleep 1000", far);
     let address = joined.addresses[0];
@@ -302,7 +302,7 @@ fn plugins_connect_tasks_and_are_told_of_their_end() {
     assert!(lease.exists() && !joined.is_local);
     end(&life, &mut session, &home, &task);
     assert!(!lease.exists(), "the plugin was not told");
-    // What is not there is refused with its name.
+    // An unknown network is refused, and the error names it.
     let other = Network {
         name: Some(Arc::from("nowhere")),
         ..Network::default()

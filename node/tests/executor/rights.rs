@@ -1,4 +1,4 @@
-//! What is left to a task that runs as root, once it is held by everything that there is.
+//! The privileges that remain to a root task under all isolators.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
@@ -11,8 +11,9 @@ use shoal_api::task::Demand;
 use super::isolation::{isolated, launch};
 use super::*;
 
-/// What root tries, and a line of shell that succeeds if it can be done. Whatever succeeds without isolation changes
-/// nothing on the machine. `OUTSIDE` is a folder that is not the task's, `PORT` one on which the machine listens.
+/// Each probe's name, and a shell command that succeeds if root can do it. No probe changes the
+/// machine, even without isolation. `OUTSIDE` is a directory outside the sandbox, and `PORT` a port
+/// on which the host listens.
 const PROBES: [(&str, &str); 16] = [
     ("reads what is root's", "cat $OUTSIDE/kept"),
     (
@@ -50,7 +51,7 @@ const PROBES: [(&str, &str); 16] = [
     ),
 ];
 
-/// What of it succeeds on this agent.
+/// The probes that succeed on this agent.
 fn succeeds(home: &Home, demands: &[Demand]) -> BTreeSet<String> {
     let outside = tempfile::tempdir_in("/var").unwrap();
     for name in ["kept", "cut"] {
@@ -86,7 +87,7 @@ fn succeeds(home: &Home, demands: &[Demand]) -> BTreeSet<String> {
     found
 }
 
-/// An agent that isolates by these, and gives no capabilities.
+/// An agent with these isolators that grants no capabilities.
 fn strict(isolators: &[Isolator]) -> Option<Home> {
     let mut home = isolated(isolators)?;
     let none = Some(CapabilitySet::default());
@@ -113,7 +114,7 @@ fn root_has_no_rights_left() {
     assert_eq!(succeeds(&home, &[]), BTreeSet::new());
 }
 
-/// As whom tasks run that are root.
+/// The host user id to which a task's root is mapped.
 const FIRST: u32 = 1_000_000;
 
 #[test]
@@ -121,7 +122,7 @@ fn root_has_many_without() {
     let Some(home) = isolated(&[Isolator::Namespaces]) else {
         return;
     };
-    // Else the probes show nothing.
+    // The probes must succeed without isolation, or they prove nothing.
     let found = succeeds(&home, &[]);
     for (name, _) in PROBES {
         assert!(found.contains(name), "{name} is not among {found:?}");
@@ -214,7 +215,7 @@ fn root_of_a_user_namespace_is_somebody_else() {
     let mut life = Life::start(&home, 1);
     let mut session = life.session();
     let task = key("t", 1);
-    // It has all rights over what is its own, and none over the rest.
+    // It has full privileges over its own files, and none over others.
     let line =
         "test $(id -u) = 0 && touch own && chown 7 own && ! chown 7 /etc/passwd && exec sleep 1000";
     launch(&life, &mut session, &task, shell(line), &[]);
@@ -223,7 +224,7 @@ fn root_of_a_user_namespace_is_somebody_else() {
     super::isolation::until("it has written", || {
         fs::metadata(&own).is_ok_and(|own| own.uid() == FIRST + 7)
     });
-    // So does who goes there.
+    // The same applies to a command that enters the task.
     let window = &life.executor.window;
     let line = "test $(id -u) = 0 && test $(stat -c %u own) = 7 && touch second";
     let ran = super::isolation::run_in(window, &task, line);
@@ -268,7 +269,7 @@ fn a_task_without_a_network_is_checked_in_its_own() {
         .block_on(life.executor.window.snapshot())
         .unwrap();
     let network = fs::File::open(format!("/proc/{}/ns/net", seen.pids[&task])).unwrap();
-    // Nobody else's port: the task's network is its own.
+    // The port cannot conflict, because the task has its own network.
     let listener = std::thread::spawn(move || {
         let kind = Some(LinkNameSpaceType::Network);
         rustix::thread::move_into_link_name_space(std::os::fd::AsFd::as_fd(&network), kind)
@@ -284,7 +285,7 @@ fn a_task_without_a_network_is_checked_in_its_own() {
     }
 }
 
-/// On which a task listens in a network of its own.
+/// The port on which a task listens in its own network.
 const PORT: u16 = 80;
 
 #[test]

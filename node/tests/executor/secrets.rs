@@ -1,4 +1,4 @@
-//! Secrets of an agent, which its tasks have by name.
+//! Secrets stored on an agent, which tasks refer to by name.
 
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::task::Demand;

@@ -1,4 +1,4 @@
-//! What tasks write, and how much of it the agent lets them keep on its disk; and where they may not listen.
+//! Limits on the logs, the disk usage and the ports of tasks.
 
 use std::os::unix::fs::MetadataExt as _;
 
@@ -35,7 +35,7 @@ fn who_floods_its_log_keeps_the_end_of_it() {
         let found = fs::metadata(&log).unwrap();
         found.len() == 100_000_009 && found.blocks() * 512 <= 1 << 20
     });
-    // Whoever reads from the beginning gets the oldest that is there, and learns where that stands.
+    // A read from offset 0 returns the oldest retained output, and its offset.
     let piece = life.read(&mut session, &task, "stdout");
     assert_eq!((piece.bytes.len(), piece.size), (10_000, 100_000_009));
     assert!(piece.offset > 98_900_000 && piece.offset < 99_100_000);
@@ -94,7 +94,7 @@ fn who_takes_more_than_its_disk_fails_and_says_so() {
     let fill = |megabytes: u32| format!("head -c {megabytes}000000 /dev/zero > x; exec sleep 1000");
     launch(&life, &mut session, &modest, &fill(5), some);
     life.updates(&mut session, 2);
-    // Without a word about disk it has no quota.
+    // A task without a disk resource has no quota.
     launch(&life, &mut session, &free, &fill(20), "cpus:0.1;mem:8");
     life.updates(&mut session, 2);
     let hidden = "head -c 20000000 /dev/zero > x; exec 3< x; rm x; exec sleep 1000";

@@ -16,8 +16,8 @@ fn a_keeper_goes_on_as_the_program_of_a_new_agent() {
     let keeper = keeper_pid(&home).as_raw_nonzero();
     life.crash();
 
-    // Another process copies it: a child of a test beside this one could hold what is written here, and nobody can run
-    // a file that somebody writes.
+    // Another process copies the binary. A child of a concurrent test could inherit a descriptor
+    // that is open for writing, and `exec` would then fail with ETXTBSY.
     let program = home.dir.path().join("shoal");
     let copied = std::process::Command::new("cp")
         .args([&home.program, &program])

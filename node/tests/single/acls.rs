@@ -1,4 +1,4 @@
-//! A node whose callers may do some things and see some: by every route, and as a framework.
+//! ACLs limit what callers may do and see, on every route and as frameworks.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -16,7 +16,7 @@ pub const OPS: &str = "Authorization: Basic b3BzOmh1c2g=\r\n";
 /// `nobody:hush`.
 const NOBODY: &str = "Authorization: Basic bm9ib2R5Omh1c2g=\r\n";
 
-/// A cluster of one node with these files, by the keys that name them.
+/// Starts a one-node cluster with these files, each under the configuration key that names it.
 pub fn started(files: &[(&str, &str)]) -> (Place, Node) {
     let place = Place::new("ruled", "");
     let mut text = place.standard("ruled")
@@ -32,7 +32,7 @@ pub fn started(files: &[(&str, &str)]) -> (Place, Node) {
     (place, node)
 }
 
-/// The status and all that follows it.
+/// The status and the rest of the response.
 pub fn answer(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
     let request = format!(
         "{request} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\
@@ -51,7 +51,7 @@ pub fn answer(address: &str, request: &str, headers: &str, body: &str) -> (u16, 
     )
 }
 
-/// Everybody may do everything, and `nobody` nothing.
+/// ACLs that deny everything to the principal `nobody`, and allow everything to the others.
 fn all_but_nobody() -> Value {
     let rule = |list: &List| json!([{ "principals": { "values": ["nobody"] }, list.objects(): { "type": "NONE" } }]);
     let rules = List::ALL
@@ -98,7 +98,7 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
             Door::Node => &http,
             Door::Agent => &agent,
         };
-        // These two do not end by themselves.
+        // These two routes are endless streams by default.
         let query = match path.as_str() {
             "/shoal/v1/events" => "?from=oldest&follow=false",
             "/shoal/v1/members/stream" => "?log=info",
@@ -113,7 +113,7 @@ fn whoever_may_do_nothing_is_refused_or_shown_nothing_by_every_route() {
             if *method != "GET" && !calls && !is_open {
                 assert_eq!(status, 403, "{request}: {text}");
             }
-            // What is asked for may be repeated.
+            // An error may quote the requested name.
             let told = if status == 404 {
                 text.replace(id, "")
             } else {
@@ -145,7 +145,7 @@ const OPEN_POSTS: [&str; 9] = [
     "/shoal/v1/sso/sign-out",
 ];
 
-/// Reserves some of the agent for a role that only others see.
+/// Reserves resources for a role that only other principals may see.
 fn reserve(http: &str) {
     let (_, slaves) = answer(http, "GET /slaves", OPS, "");
     let agent = slaves.split('"').find(|word| word.ends_with("-S0"));
@@ -197,7 +197,7 @@ fn calls_show_nothing(master: &str, agent: &str) {
     }
 }
 
-/// An answer that does not end.
+/// A streaming response.
 struct Stream {
     stream: TcpStream,
     read: String,
@@ -221,14 +221,14 @@ impl Stream {
         }
     }
 
-    /// A framework's.
+    /// Subscribes a framework.
     fn subscribe(address: &str, info: &Value) -> Stream {
         let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
         let request = "POST /api/v1/scheduler";
         Stream::open(address, request, "", &call.to_string())
     }
 
-    /// Reads until something is found in all that came.
+    /// Reads until `find` matches the data received so far.
     fn until<T>(&mut self, find: impl Fn(&str) -> Option<T>) -> T {
         loop {
             if let Some(found) = find(&self.read) {
@@ -257,7 +257,8 @@ impl Stream {
     }
 }
 
-/// The object that a line begins with, if all of it is there; lengths follow it.
+/// The JSON object at the start of a line, if it is complete. The next record's length may follow
+/// it.
 fn first_object(line: &str) -> Option<Value> {
     let mut values = serde_json::Deserializer::from_str(line).into_iter();
     values.next()?.ok()
@@ -342,7 +343,7 @@ fn an_app_is_changed_only_by_who_may_run_it() {
     ]});
     let (place, mut node) = started(&[("credentials", CREDENTIALS), ("acls", &acls.to_string())]);
     let http = place.http();
-    // No agent has room for it, so that its deployment goes on.
+    // No agent has room for it, so its deployment stays in progress.
     let app = json!({ "id": "/big", "cmd": "true", "cpus": 1000, "user": "root" });
     let (status, told) = answer(&http, "POST /v2/apps", OPS, &app.to_string());
     assert_eq!(status, 201, "{told}");

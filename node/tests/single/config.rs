@@ -1,4 +1,4 @@
-//! The configuration of real nodes: what is refused, what is read again, and how the log looks.
+//! The configuration of real nodes: validation, reloading and the log format.
 
 use crate::process::{Node, Place, bare, is_filled, metric, run};
 use rustix::process::Signal;
@@ -244,7 +244,7 @@ fn the_unit_for_systemd_starts_a_node() {
             continue;
         };
         let arguments = arguments.replace("/etc/shoal/shoal.toml", &file);
-        // A node would run on; its flags are those of `config show`.
+        // `shoal node` would keep running, and `config show` takes the same flags.
         let arguments: Vec<&str> = match arguments.strip_prefix("node ") {
             Some(flags) => ["config", "show"]
                 .into_iter()

@@ -1,4 +1,4 @@
-//! A node whose callers must prove who they are: who does, who does not, and for what.
+//! HTTP authentication: which routes need credentials, and which credentials are accepted.
 
 use serde_json::json;
 
@@ -51,7 +51,7 @@ fn callers_prove_who_they_are() {
     let challenge = "realm=\"mesos-master-scheduler\"";
     assert!(framework.contains(challenge), "{framework}");
 
-    // The command line says who it is by a file.
+    // The command line reads its credential from a file.
     let own = place.file().with_file_name("credential");
     let content = json!({ "principal": "ops", "secret": "hush" }).to_string();
     std::fs::write(&own, content).expect("a file");
@@ -105,7 +105,7 @@ fn executors_need_their_token_where_all_must_have_one() {
     let message = body.replace("HEARTBEAT\"", r#"MESSAGE","message":{"data":""}"#);
     let unknown = say("/api/v1/executor", token, &message);
     assert!(unknown.starts_with("HTTP/1.1 400"), "{unknown}");
-    // What only looks like a token is no way around the credentials.
+    // A fake token does not bypass authentication.
     let part = r#"{"container_id":{"value":"a","parent":{"value":"b"}}}"#;
     let kill = format!(r#"{{"type":"KILL_CONTAINER","kill_container":{part}}}"#);
     for call in [r#"{"type":"GET_STATE"}"#, &kill] {

@@ -1,5 +1,4 @@
-//! Nodes that find each other without being told each other's address at their start, one whose name
-//! is taken, and who follows what they do.
+//! Discovery of nodes without seed addresses, name conflicts, and `shoal monitor`.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -104,7 +103,7 @@ impl Monitor {
         Monitor { process, lines }
     }
 
-    /// Whether such a line is among those that came so far.
+    /// Whether a matching line has arrived.
     fn has(&self, wanted: impl Fn(&Value) -> bool) -> Option<()> {
         self.lines
             .try_iter()
@@ -112,7 +111,7 @@ impl Monitor {
             .then_some(())
     }
 
-    /// Waits for such a line.
+    /// Waits for a matching line.
     fn until(&self, mut wanted: impl FnMut(&Value) -> bool) -> Value {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -134,7 +133,7 @@ impl Drop for Monitor {
 
 #[test]
 fn events_and_the_log_are_followed_at_the_level_that_is_wanted() {
-    // The node itself logs next to nothing: who follows decides for itself.
+    // The node's own log level is `error`. Each monitor chooses its own level.
     let one = Member::new("one", "log_level = \"error\"\n");
     let process = one.place.start();
     until("the node answers", || {
@@ -142,7 +141,8 @@ fn events_and_the_log_are_followed_at_the_level_that_is_wanted() {
     });
     let all = Monitor::start(&one, "debug");
     let few = Monitor::start(&one, "off");
-    // Events are told from the request on, so they are told until each has one.
+    // A monitor receives only the events after its request, so the event is repeated until each has
+    // one.
     let told = |line: &Value| line["type"] == "user" && line["name"] == "hello";
     for monitor in [&all, &few] {
         until("the monitor follows", || {

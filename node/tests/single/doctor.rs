@@ -1,4 +1,4 @@
-//! `shoal doctor` on real nodes: it finds what is wrong, says what to do, and changes nothing.
+//! `shoal doctor` on real nodes: it finds problems, suggests fixes, and changes nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,13 +10,13 @@ use crate::process::{Place, run};
 use rustix::process::Signal;
 use serde_json::Value;
 
-/// Checks of the machine, which a test does not choose.
+/// The checks whose results depend on the machine.
 const MACHINE: [&str; 4] = ["disk", "limit", "cgroups", "kernel"];
 
-/// What was found, by check; and whether all is well.
+/// Whether all checks passed, and the findings of each.
 fn examine(place: &Place, arguments: &[&str]) -> (bool, BTreeMap<String, Value>) {
     let all = [&["doctor", "-o", "json"], arguments].concat();
-    // Nobody listens at port 1: what is not the node's own is not looked at.
+    // Port 1 is unused, so only the node's own checks run.
     let (code, out, err) = run(place.shoal(&all).env("SHOAL_ADDR", "127.0.0.1:1"));
     let document: Value =
         serde_json::from_str(&out).unwrap_or_else(|why| panic!("{why}: {out} {err}"));
@@ -50,7 +50,7 @@ fn is(found: &BTreeMap<String, Value>, check: &str, status: &str, words: &[&str]
     }
 }
 
-/// Every file below a folder, with what it holds and when it was changed.
+/// Every file below a directory, with its contents and its modification time.
 fn picture(folder: &Path) -> BTreeMap<String, (Vec<u8>, SystemTime)> {
     let mut picture = BTreeMap::new();
     let mut folders = vec![folder.to_owned()];
@@ -80,7 +80,7 @@ fn a_node_that_is_well_is_called_so() {
     );
     let mut node = place.start().started();
     node.until(&["leadership", "leading=true"]);
-    // It leads before the ledger has its own row.
+    // A master becomes the leader before the ledger has its row.
     let address = place.http();
     let asked = || run(&mut place.shoal(&["leader", "--addr", &address])).0;
     assert!((0..1_000).any(|_| asked() == Some(0)), "nobody leads");
@@ -120,7 +120,7 @@ fn a_node_that_is_well_is_called_so() {
         assert!(found.contains_key(check), "{check}");
     }
 
-    // Another file than the one it runs with.
+    // The configuration differs from that of the running node.
     let (well, found) = examine(&place, &["--http", &format!("{}:6050", place.ip)]);
     assert!(!well);
     is(
@@ -222,7 +222,7 @@ fn a_name_that_another_node_has_is_told() {
     let place = Place::new("twin", &format!("join = [\"{}:7946\"]\n", holder.ip));
     let mut second = place.start();
     second.until(&["another live node has this name"]);
-    // It waits a while for the other one to go.
+    // The second node waits a while for the first to release the name.
     let (well, found) = examine(&place, &[]);
     assert!(!well);
     is(&found, "name", "wrong", &["has the name twin", "--name"]);

@@ -1,6 +1,6 @@
-//! A master whose disk is full refuses new work, says so, forgets nothing, and goes on once there is
-//! room; an agent is offered to nobody meanwhile, nor is one that may not write. The disk is a small `tmpfs` in a
-//! mount namespace of its own, which takes root.
+//! A master with a full disk refuses new work with an error, loses nothing, and resumes once there
+//! is room. An agent with a full or read-only disk is not offered. The disk is a small `tmpfs` in a
+//! private mount namespace, which needs root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,12 +12,13 @@ use serde_json::Value;
 
 use crate::process::{Node, PATIENCE, Place, ask, metric, run};
 
-/// Mounts a disk of that size with that much taken, then runs a node on it, once for each life.
+/// Mounts a partly filled disk of the given size, and then runs a node on it, once for each
+/// generation.
 const SCRIPT: &str = "mount -t tmpfs -o size=\"$2\" tmpfs \"$1\" && \
      { [ \"$3\" = 0 ] || head -c \"$3\" /dev/zero > \"$1/filler\"; } && \
      for life in $5; do \"$4\" node; done";
 
-/// Whether this process may mount a disk; says so if it may not.
+/// Whether this process may mount a disk. If not, it prints a notice.
 fn may_mount() -> bool {
     let tried = Command::new("unshare")
         .args(["--mount", "sh", "-c", "mount -t tmpfs tmpfs /mnt"])
@@ -30,7 +31,7 @@ fn may_mount() -> bool {
     may
 }
 
-/// The node's disk is this folder.
+/// Starts a node whose data directory is on such a disk.
 fn start(place: &Place, size: &str, taken: &str, lives: &str) -> Node {
     let disk = place.data();
     fs::create_dir_all(&disk).expect("a folder can be made");
@@ -157,7 +158,7 @@ fn a_full_disk_refuses_new_work_and_forgets_nothing() {
         "{have:?}"
     );
 
-    // Nor does it forget when it is killed.
+    // It also loses nothing when it is killed.
     let life = inner(&node).expect("the node runs");
     kill_process(life, Signal::KILL).expect("the node runs");
     node.until(&["node started", "generation=2"]);
@@ -197,7 +198,7 @@ fn an_agent_whose_disk_is_full_is_given_nothing() {
         assert!(Instant::now() < deadline, "the ledger is never told");
     }
 
-    // The task waits for an offer, and not for ever on an agent that cannot start it.
+    // The task waits for an offer, and does not get stuck on an agent that cannot start it.
     let task = order(&place, 1).expect("the ledger has room in its first segment");
     let (_, out, _) = shoal(&["explain", &task]);
     assert!(out.contains("waits for"), "{out}");

@@ -1,5 +1,5 @@
-//! The gossip's keys on real nodes: who has none is refused, not heard, and disturbs nobody; keys are
-//! rotated and a plain cluster becomes an encrypted one, and no member is lost.
+//! Gossip encryption on real nodes. A node without the key is refused and does not disturb the
+//! cluster. Key rotation and the migration from plaintext lose no member.
 
 use std::net::UdpSocket;
 use std::time::Instant;
@@ -11,7 +11,7 @@ use super::process::{KEY, Node, PATIENCE, Place, bare, get, metric, run};
 
 const OTHER_KEY: &str = "YW5vdGhlciBrZXkgb2YgYSB0ZXN0LCAzMiBieXRlcyE=";
 
-/// Waits until something is so.
+/// Waits until a condition holds.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
@@ -26,7 +26,7 @@ fn json(place: &Place, path: &str) -> Value {
     serde_json::from_str(body).expect("it is JSON")
 }
 
-/// The names of the members that a node takes for alive.
+/// The names of the members that a node considers alive.
 fn alive(place: &Place) -> Vec<String> {
     let document = json(place, "/shoal/v1/members?status=alive");
     let rows = document["members"].as_array().expect("a list");
@@ -47,7 +47,7 @@ fn join(place: &Place) -> String {
     format!("join = [\"{}:7946\"]\n", place.ip)
 }
 
-/// `shoal keyring` at a node, with what it may read; gives its code and what it printed.
+/// Runs `shoal keyring` against a node, with optional input. Returns its exit code and its output.
 fn keyring(place: &Place, arguments: &[&str]) -> (Option<i32>, String, String) {
     let address = place.http();
     let all = [&["keyring"], arguments, &["--addr", &address]].concat();
@@ -142,7 +142,7 @@ fn strangers_are_not_heard_and_change_nothing() {
         stranger.until(&["no join address answers", "gossip key"]);
     }
 
-    // Ten thousand joins under random names, and whatever else comes to a stranger's mind.
+    // Ten thousand joins under random names, and other packets of an unverified peer.
     let socket = UdpSocket::bind((one.ip, 0)).expect("loopback binds");
     let mut rng = shoal_api::Prng::new(1);
     let before = dropped(&one, "plain") + dropped(&one, "forged");
@@ -164,7 +164,7 @@ fn strangers_are_not_heard_and_change_nothing() {
     until("some thousands are counted", || {
         dropped(&one, "plain") + dropped(&one, "forged") > before + 1_000
     });
-    // A flood may delay probes, and then one doubts the other for a moment.
+    // A flood may delay probes, so that one node briefly suspects the other.
     until("both see each other", || {
         alive(&one) == both && alive(&two) == both
     });
@@ -221,8 +221,8 @@ fn together(places: &[Place; 3]) -> bool {
     places.iter().all(|place| alive(place) == ["a", "b", "c"])
 }
 
-/// The key changes while the third node is away. With the old key alone it is not let in, and says what to do;
-/// given the new one it is back, and forgets the old one as the others did.
+/// The key is rotated while the third node is down. With only the old key, it is refused and prints
+/// the fix. With the new key it rejoins, and drops the old one as the others did.
 fn change_while_one_is_away(places: &[Place; 3], nodes: &mut [Node]) {
     nodes[2].end();
     until("two are left", || alive(&places[0]) == ["a", "b"]);
@@ -288,7 +288,7 @@ fn a_plain_cluster_is_encrypted_and_its_key_rotated_without_a_loss() {
         serde_json::json!([{ "id": new, "members": 3, "primary": 3 }])
     );
 
-    // What it keeps counts at the next start, and not the old key of its file.
+    // At the next start, the stored keyring overrides the old key in the configuration.
     nodes[2].end();
     nodes[2] = start_by_file(&places[2]);
     until("it comes back with the new key", || together(&places));

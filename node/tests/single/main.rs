@@ -1,6 +1,6 @@
-//! Single nodes as real processes: their configuration, their log, and what is said of their health.
+//! Tests of single nodes as real processes: their configuration, their log and their health.
 //!
-//! What deliberately does not live here: clusters, which `dev.rs` and `chaos-tests` start.
+//! Tests of clusters are in `dev` and `chaos-tests`.
 
 mod acls;
 mod addresses;

@@ -1,5 +1,5 @@
-//! Plain members as real processes: found by tags, told and asked, with scripts written for Serf,
-//! that leave, fail, and come back.
+//! Plain members as real processes: tags, events, queries, Serf handler scripts, leaving, failing
+//! and rejoining.
 
 use std::fs;
 
@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use crate::process::{PATIENCE, Place, run};
 
-/// A script as one writes it for Serf: everything that it is given, on one line of a file, and the key,
-/// which it is not given.
+/// A Serf event handler. It writes all its inputs to one line of a file, including the variable of
+/// the gossip key, which must be unset.
 const SCRIPT: &str = r#"
 line=$(tr '\n' '#')
 echo "$SERF_EVENT $SERF_SELF_NAME $SERF_TAG_DB $SERF_USER_EVENT$SERF_QUERY_NAME $line$SHOAL_GOSSIP_KEY" >> "$1"
@@ -53,7 +53,7 @@ impl Member {
         );
     }
 
-    /// Waits until this member sees another one so.
+    /// Waits until this member sees another one with this status.
     pub fn sees(&self, name: &str, status: &str) -> Value {
         until(&format!("{name} is {status}"), || {
             let list = self.shoal(&["members", "--name", name, "-o", "json"]);
@@ -140,7 +140,8 @@ fn members_are_found_told_asked_and_come_back() {
     come_back(&one, &two, &mut process);
 }
 
-/// It dies and comes back with no address given; it leaves and does not; it is taken off the list.
+/// A member rejoins without a seed after a crash, but not after a leave. It is then removed from
+/// the list.
 fn come_back(one: &Member, two: &Member, process: &mut crate::process::Node) {
     until("it is remembered", || {
         let memory = fs::read_to_string(two.place.data().join("gossip.json")).ok()?;
@@ -162,7 +163,7 @@ fn come_back(one: &Member, two: &Member, process: &mut crate::process::Node) {
     two.place.write(&format!("{alone}tags = [\"db=maria\"]\n"));
     process.signal(Signal::HUP);
     tags("the configuration is read again", Some("maria"));
-    // What is changed last is kept by a node that ends at once.
+    // A node that stops immediately still persists its last change.
     two.shoal(&["tags", "--set", "db=redis"]);
     process.end();
     *process = two.place.start().started();

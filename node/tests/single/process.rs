@@ -1,6 +1,6 @@
-//! Single nodes as real processes, each on a loopback address of its own, with the log at hand.
+//! Runs single nodes as real processes, each on its own loopback address, and captures their logs.
 //!
-//! What deliberately does not live here: whole clusters, which `dev.rs` starts.
+//! The tests in `dev` start whole clusters.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -13,13 +13,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// The binary under test.
 pub const SHOAL: &str = env!("CARGO_BIN_EXE_shoal");
-/// Far longer than anything takes, so that a slow machine is not a failure.
+/// A generous timeout, so that a slow machine does not fail a test.
 pub const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Of no cluster but those of these tests.
+/// A gossip key that only these tests use.
 pub const KEY: &str = "c2hvYWwga2V5IG9mIGEgdGVzdCwgMzIgYnl0ZXMgISE=";
 
-/// A folder with the file of one node and room for its data.
+/// A directory with the configuration file and the data of one node.
 #[derive(Debug)]
 pub struct Place {
     folder: tempfile::TempDir,
@@ -28,7 +28,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// With a file that names the node and puts it on an address of its own; `more` follows.
+    /// Writes a configuration with the node's name and a unique address, followed by `more`.
     pub fn new(name: &str, more: &str) -> Place {
         let place = Place {
             folder: tempfile::tempdir().expect("a folder"),
@@ -49,27 +49,28 @@ impl Place {
         )
     }
 
-    /// Writes the file.
+    /// Writes the configuration file.
     pub fn write(&self, text: &str) {
         std::fs::write(self.file(), text).expect("the file can be written");
     }
 
-    /// The file.
+    /// The path of the configuration file.
     pub fn file(&self) -> PathBuf {
         self.folder.path().join("shoal.toml")
     }
 
-    /// The node's data.
+    /// The node's data directory.
     pub fn data(&self) -> PathBuf {
         self.folder.path().join("data")
     }
 
-    /// Where the API is.
+    /// The address of the API.
     pub fn http(&self) -> String {
         format!("{}:5050", self.ip)
     }
 
-    /// A command line of this node's file, in an environment without other settings but the key.
+    /// A command that uses this node's configuration. The gossip key is the only setting in its
+    /// environment.
     pub fn shoal(&self, arguments: &[&str]) -> Command {
         let mut command = bare(arguments);
         command.env("SHOAL_GOSSIP_KEY", KEY);
@@ -137,7 +138,7 @@ impl Node {
         }
     }
 
-    /// Waits for a line of the log with all of these words, among those that come from here on.
+    /// Waits for a new line of the log that has all these words.
     pub fn until(&mut self, words: &[&str]) -> String {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -171,7 +172,7 @@ impl Node {
         self.process.id()
     }
 
-    /// Whether it has not ended.
+    /// Whether it is still running.
     pub fn lives(&mut self) -> bool {
         self.process.try_wait().expect("it is a child").is_none()
     }
@@ -191,7 +192,7 @@ impl Node {
         self.process.wait().expect("it is a child")
     }
 
-    /// Ends it in good order.
+    /// Stops it gracefully.
     pub fn end(&mut self) {
         self.signal(Signal::TERM);
         let status = self.ended();
@@ -201,7 +202,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // What it started, if it is a script, ends first; it may have ended.
+        // If it is a script, its children are killed first. They may already have exited.
         let children = format!("/proc/{0}/task/{0}/children", self.id());
         let children = std::fs::read_to_string(children).unwrap_or_default();
         drop(self.process.kill());
@@ -217,7 +218,7 @@ impl Drop for Node {
     }
 }
 
-/// The whole answer to a request, which must ask for the connection's end.
+/// Sends a request, and returns the whole response. The request must ask to close the connection.
 pub fn ask(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the node listens");
     stream.write_all(request.as_bytes()).expect("it reads");
@@ -238,7 +239,7 @@ pub fn get(address: &str, path: &str) -> String {
     answer
 }
 
-/// The value of a metric, as it stands after its name and labels.
+/// The value that follows a metric's name and labels.
 pub fn metric(address: &str, name: &str) -> String {
     let page = get(address, "/metrics");
     let line = page.lines().find_map(|line| line.strip_prefix(name));
@@ -247,7 +248,7 @@ pub fn metric(address: &str, name: &str) -> String {
         .to_owned()
 }
 
-/// Whether a folder is there and holds something.
+/// Whether a directory exists and is not empty.
 pub fn is_filled(folder: &Path) -> bool {
     std::fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some())
 }

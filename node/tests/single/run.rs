@@ -1,5 +1,5 @@
-//! `shoal run` in front of an API that answers when the test wants it to: signals and pipes without a
-//! reader end the task, whatever the cluster does.
+//! `shoal run` against a mock API. Signals and broken pipes kill the task, however the cluster
+//! responds.
 
 use std::io::{BufRead, BufReader, Read, Write, pipe};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,7 +12,7 @@ use shoal_v1::tasks::TaskExit;
 
 use super::process::{Node, PATIENCE, SHOAL, bare};
 
-/// The API of a master, played by the test.
+/// A mock of a master's API.
 struct Api {
     address: SocketAddr,
     requests: Receiver<(String, TcpStream)>,
@@ -34,7 +34,7 @@ impl Api {
         Api { address, requests }
     }
 
-    /// The next request, which must begin like that; it waits for its answer.
+    /// Accepts the next request, which must start with `wanted`. The caller sends the response.
     fn next(&self, wanted: &str) -> TcpStream {
         let (line, stream) = self.requests.recv_timeout(PATIENCE).expect(wanted);
         assert!(line.starts_with(wanted), "{line} is not {wanted}");
@@ -52,7 +52,7 @@ impl Api {
     }
 }
 
-/// The first line of a request whose body is read, too.
+/// Reads a whole request, and returns its first line.
 fn read_request(stream: &TcpStream) -> String {
     let mut reader = BufReader::new(stream);
     let (mut first, mut length) = (String::new(), 0);
@@ -132,7 +132,7 @@ fn a_run_that_is_interrupted_at_its_creation_is_ended() {
     let run = Node::start(&mut api.run());
     let created = api.next("POST /shoal/v1/runs ");
     run.signal(Signal::TERM);
-    // The signal comes first, as the process has it before it reads on.
+    // The process receives the signal before it reads this response.
     answer(created, r#"{"run": 7, "tasks": ["t"]}"#);
     let first = api.requests.recv_timeout(PATIENCE).expect("a request").0;
     let second = api.requests.recv_timeout(PATIENCE).expect("a request").0;
