@@ -1,5 +1,5 @@
-//! All agent processes are killed while tasks run: the tasks go on, are found again, and neither an
-//! exit code nor a line of output is lost.
+//! All agent processes are killed while tasks run. The tasks survive and are recovered, and no exit
+//! code or line of output is lost.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ fn tasks_survive_their_agents() {
     cluster.end();
 }
 
-/// The text of every file named `stdout` below a folder.
+/// The contents of every file named `stdout` below a directory.
 fn outputs(folder: &Path) -> Vec<String> {
     let mut found = Vec::new();
     let mut folders: Vec<PathBuf> = vec![folder.to_path_buf()];

@@ -1,4 +1,4 @@
-//! Garbage on every port: it is answered or dropped, counted, and nothing else happens.
+//! Garbage on every port is refused or dropped, is counted, and has no other effect.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream, UdpSocket};
@@ -40,7 +40,7 @@ fn counted(node: &Node, metric: &str, expected: f64, send: impl FnOnce()) {
     );
 }
 
-/// Bytes that are no message of anybody: short, long, constant, and a shifted pattern.
+/// Bytes that are invalid in every protocol: short, long, constant, and a shifted pattern.
 fn garbage() -> Vec<Vec<u8>> {
     let pattern = |length: u32| {
         (0..length)
@@ -89,7 +89,7 @@ fn garbage_on_gossip_and_peer_ports_is_counted() {
                 stream
                     .set_read_timeout(Some(seconds(20)))
                     .expect("a time can be set");
-                // The other side may close in the middle; that is its answer.
+                // The server may respond by closing the connection early.
                 let _closed = stream.read_to_end(&mut Vec::new());
             }
         });
@@ -120,7 +120,7 @@ const UNKNOWN: &str = r#"{"type":"UNKNOWN","framework_id":{"value":"f"}}"#;
 /// What is wrong, the status that it must get, and the bytes.
 type BadRequest = (&'static str, u16, Vec<u8>);
 
-/// Wrong before anybody looks at the body.
+/// Requests with an invalid head.
 fn bad_heads() -> Vec<BadRequest> {
     let plain = |line: &str| format!("{line}\r\nHost: x\r\nConnection: close\r\n\r\n").into_bytes();
     let many: String = (0..200).map(|i| format!("X-{i}: y\r\n")).collect();
@@ -165,7 +165,7 @@ fn bad_heads() -> Vec<BadRequest> {
     ]
 }
 
-/// Wrong in the body.
+/// Requests with an invalid body.
 fn bad_bodies() -> Vec<BadRequest> {
     let deep = "[".repeat(100_000);
     vec![
@@ -211,7 +211,7 @@ fn bad_requests_get_their_status() {
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
-    // Requests that stop in the middle hold nothing up.
+    // Incomplete requests do not block others.
     let cut: Vec<TcpStream> = (0..20)
         .map(|_| {
             let mut stream = TcpStream::connect(cluster.api()).expect("the port is open");

@@ -1,14 +1,15 @@
-//! The blocks of commands in the documents: what is to be run, and what is shown to come out.
+//! Parses the command blocks of the documents: the commands and their expected output.
 //!
-//! A block of `console` has commands after `$ `, continued after `> `, each with what it prints; a
-//! block of `sh` is a script that must succeed. Words behind the language say how it is run.
+//! A `console` block has commands after `$ `, continued after `> `, each followed by its output. An
+//! `sh` block is a script that must succeed. Words after the language select how a block is run.
 
 /// How a block is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// In the session of the document, to its end.
+    /// In the document's shell, to completion.
     Foreground,
-    /// Beside it, until the document ends; what is shown comes before the next block is run.
+    /// In the background, until the document ends. The expected output must appear before the next
+    /// block runs.
     Background,
     /// As [`Way::Foreground`], where there is a Python with pymesos.
     Pymesos,
@@ -16,12 +17,12 @@ pub enum Way {
     ByCi,
 }
 
-/// One command and the lines that are shown below it; none are shown of a script.
+/// One command and its expected output. A script has no expected output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Where it stands, counted from 1.
+    /// Its line in the document, from 1.
     pub line: usize,
-    /// For the shell.
+    /// The shell code.
     pub text: String,
     /// What it prints, if that is shown.
     pub shown: Option<Vec<String>>,
@@ -38,8 +39,7 @@ pub struct Block {
 
 /// All blocks of commands in a document.
 ///
-/// # Errors
-/// A word behind the language that means nothing, with its line.
+/// An unknown word after the language, with its line.
 pub fn blocks(document: &str) -> Result<Vec<Block>, String> {
     let mut found = Vec::new();
     let mut lines = document.lines().enumerate();
@@ -121,8 +121,8 @@ fn console(lines: &[(usize, &str)]) -> Vec<Command> {
     commands
 }
 
-/// Whether lines came out as they are shown. `…` within a line is any text, alone it is any lines;
-/// the widths of columns do not count.
+/// Whether the actual lines match the expected ones. `…` matches any text within a line, or any
+/// lines if it is alone. Column widths are ignored.
 pub fn matches(shown: &[String], came: &[String]) -> bool {
     match shown.split_first() {
         None => came.is_empty(),

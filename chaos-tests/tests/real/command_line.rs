@@ -62,7 +62,7 @@ fn without_a_master_it_says_so() {
     }
 }
 
-/// On a terminal, which `script` is, whoever waits is told so; elsewhere nothing is written.
+/// A waiting command prints a notice on a terminal, which `script` provides, and nothing otherwise.
 #[test]
 fn a_command_that_waits_says_so_on_a_terminal() {
     if !machine::has("script") {

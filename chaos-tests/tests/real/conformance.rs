@@ -1,4 +1,5 @@
-//! docs/internals/conformance.md names tests that exist. Whether they show what a row says is for its readers.
+//! Checks that the tests named in docs/internals/conformance.md exist, but not that they prove
+//! their rows.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,5 +1,5 @@
-//! Containers within a task, as clients of Mesos' agents have them run: heard, spoken to, waited for, and there still
-//! when their agent was killed.
+//! Nested containers through the Mesos agent API: output, input, waiting, and surviving an agent
+//! crash.
 
 use std::thread::{self, JoinHandle};
 
@@ -12,7 +12,7 @@ use crate::wait::{check, seconds, until};
 
 const RECORDS: &str = "Accept: application/recordio\r\nMessage-Accept: application/json\r\n";
 
-/// A task, by what tools know of it.
+/// A task, as Mesos' tools identify it.
 #[derive(Clone, Debug)]
 struct Task {
     agent: String,
@@ -20,7 +20,7 @@ struct Task {
 }
 
 impl Task {
-    /// One that runs, found as Mesos' own command line does it.
+    /// Finds a running task as Mesos' command line does.
     fn find(cluster: &Cluster, id: &str) -> Task {
         let task = until("the task runs", seconds(30), || {
             let tasks = http::json(cluster.api(), "/tasks?order=asc&limit=-1")?;
@@ -72,7 +72,7 @@ impl Task {
         self.post(&(headers + "Content-Type: application/json\r\n"), &body)
     }
 
-    /// How a container ended, as wait(2) says it.
+    /// Waits for a container, and returns its wait(2) status.
     fn wait(&self, name: &str) -> Value {
         let answer = self.call("WAIT_CONTAINER", name, &json!({}));
         assert_eq!(answer.status, 200, "{}", answer.text());
@@ -80,7 +80,7 @@ impl Task {
         told["wait_container"]["exit_status"].clone()
     }
 
-    /// Begins a session; all that it writes is there once it has ended.
+    /// Starts a session. Its output is complete once it has ended.
     fn session(&self, name: &str, command: &str, container: &Value) -> JoinHandle<Answer> {
         let (task, name) = (self.clone(), name.to_owned());
         let more = json!({ "command": { "value": command }, "container": container });
@@ -107,7 +107,8 @@ impl Task {
         answer.expect("an agent answers")
     }
 
-    /// Waits until somebody can speak to a container: the first words are none, as Mesos' command line does it.
+    /// Waits until a container accepts input. Like Mesos' command line, it first sends an empty
+    /// stream.
     fn until_heard(&self, name: &str) {
         until("the container can be spoken to", seconds(30), || {
             let answer = self.speak(name, &[]);
@@ -144,7 +145,7 @@ fn output(answer: &Answer) -> (String, String) {
     (text(out), text(err))
 }
 
-/// The bytes of base64.
+/// Decodes base64.
 fn decoded(text: &str) -> Vec<u8> {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let (mut bytes, mut bits, mut count) = (Vec::new(), 0_u32, 0);
@@ -175,7 +176,7 @@ fn clients_have_containers_run_in_a_task() {
     refusals(&task);
     kills(&task);
 
-    // One that nobody hears outlives its agent.
+    // A container without an attached client outlives its agent.
     let line = "echo $MESOS_SANDBOX; until test -e go; do sleep 0.05; done; exit 3";
     let command = json!({ "command": { "value": line } });
     let launch = |name: &str| task.call("LAUNCH_NESTED_CONTAINER", name, &command);
@@ -220,7 +221,7 @@ fn sessions(task: &Task) {
     task.until_heard("pipes");
     let heartbeat = json!({ "type": "CONTROL", "control": { "type": "HEARTBEAT",
         "heartbeat": { "interval": { "nanoseconds": 30_000_000_000_u64 } } } });
-    // "hello\n", and the end.
+    // "hello\n", and the end of the input.
     let said = task.speak("pipes", &[heartbeat, stdin("aGVsbG8K"), stdin("")]);
     assert_eq!(said.status, 200, "{}", said.text());
     let answer = session.join().expect("the agent answers");
@@ -228,7 +229,8 @@ fn sessions(task: &Task) {
     assert_eq!(output(&answer), expected);
     assert_eq!(task.wait("pipes"), 7 << 8);
 
-    // Only the command heeds its variables, and complains of this one: not the agent's program, which becomes it.
+    // The variables apply only to the command, which complains about this one, and not to the
+    // agent's binary that executes it.
     let preload = json!({ "variables": [{ "name": "LD_PRELOAD", "value": "/nowhere.so" }] });
     let command = json!({ "value": "/bin/true", "shell": false, "environment": preload });
     let more = json!({ "command": command });
@@ -251,7 +253,7 @@ fn sessions(task: &Task) {
     assert!(out.ends_with("6 70\r\n"), "{out}");
 }
 
-/// Calls that get no further, with the answers of Mesos.
+/// Calls that are refused, with the responses that Mesos sends.
 fn refusals(task: &Task) {
     for (kind, status, text) in [
         ("WAIT_NESTED_CONTAINER", 404, "Container"),

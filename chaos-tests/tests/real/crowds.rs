@@ -1,5 +1,5 @@
-//! Crowds of clients that want nothing: idle connections, heads and bodies that never come to an end.
-//! They cost a bounded amount, and whoever wants something is served.
+//! Floods of idle connections and of incomplete heads and bodies. They use bounded resources, and
+//! real clients are still served.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -12,14 +12,14 @@ use crate::cluster::Cluster;
 use crate::http;
 use crate::protobuf_client::Framework;
 
-/// How many come, where the system allows so many open files.
+/// The number of connections, if the limit on open files allows it.
 const CROWD: usize = 10_000;
-/// Connections that a listener lets in, and a few that are about to end.
+/// The connections that a listener admits, plus a few that are closing.
 const LET_IN: f64 = 4096.0 + 64.0;
-/// Bytes that the crowd may cost the node: twice what its places cost in buffers.
+/// The bytes that the flood may cost the node: twice the buffers of its connection slots.
 const COST: f64 = 160.0 * 1024.0 * 1024.0;
 
-/// What each of them says before it falls silent.
+/// What a connection sends before it stalls.
 const WORDS: [&str; 5] = [
     "",
     "GET /health HT",
@@ -29,7 +29,7 @@ const WORDS: [&str; 5] = [
      Content-Length: 1000\r\n\r\n{\"type\":",
 ];
 
-/// As many files as the system allows to this process, less some for what else it does.
+/// The process's limit on open files, less a reserve for its other work.
 fn allowed() -> usize {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let all = Rlimit {
@@ -58,7 +58,7 @@ fn a_crowd_shuts_nobody_out() {
     let mut crowd = Vec::with_capacity(count);
     for (number, words) in WORDS.iter().cycle().take(count).enumerate() {
         let mut stream = TcpStream::connect(cluster.api()).expect("the port is open");
-        // Its place may be gone already, which is the point.
+        // The node may already have closed the connection, as intended.
         let _said = stream.write_all(words.as_bytes());
         crowd.push(stream);
         if number % 2000 == 0 {
@@ -73,7 +73,7 @@ fn a_crowd_shuts_nobody_out() {
     let cost = told("process_resident_memory_bytes") - before;
     assert!(cost < COST, "the crowd costs {cost} bytes");
 
-    // A stream that was there before goes on.
+    // An existing stream keeps working.
     let unknown = json!([{ "task_id": { "value": "nobody" } }]);
     framework.call("RECONCILE", &json!({ "reconcile": { "tasks": unknown } }));
     framework.update("nobody", "TASK_UNKNOWN");

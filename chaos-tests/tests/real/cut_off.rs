@@ -1,5 +1,5 @@
-//! An agent without any master starts the instances of services again that end, and after a restart of its machine
-//! those that are marked for it. Once a master is back, what runs is taken as it is.
+//! An agent without a master restarts the service instances that exit, and after a reboot those
+//! that are marked for it. A returning master adopts the running instances.
 
 use std::fs;
 use std::process::Command;
@@ -12,9 +12,9 @@ use crate::nodes::{Nodes, SOON};
 use crate::process::ProcessId;
 use crate::wait::{check, until};
 
-/// The services, each by what its agent is to do without a master.
+/// The services, each named after its policy for an agent without a master.
 const SERVICES: [&str; 3] = ["wait", "keep", "restart"];
-/// Shows the command behind it another life of the kernel, by the file that comes first.
+/// Runs a command with a fake boot id, from the file in the first argument.
 const REBOOTED: &str = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
 
 /// The processes that a service ever had.
@@ -70,7 +70,7 @@ fn services_are_started_again_without_any_master() {
     until_started(&nodes, [1, 1, 1]);
     let before = SERVICES.map(|service| task(&nodes, service));
 
-    // It breaks no connection: for a while the agent takes its session for good.
+    // No connection is closed, so for a while the agent considers its session alive.
     let master = nodes.json("m1", &["leader"]).expect("there is one")["pid"].as_i64();
     ProcessId(master.expect("it is a number") as i32).signal(Signal::STOP);
     let program = fs::read(nodes.path("program")).expect("it was written");

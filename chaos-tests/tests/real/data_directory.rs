@@ -1,4 +1,4 @@
-//! A node refuses a data directory that is not its own to use, and says what to do.
+//! A node refuses a data directory that it must not use, and prints the fix.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use crate::wait::{check, seconds, until};
 /// Starts a node of that cluster on an address of its own and waits for its end.
 fn intruder(cluster: &Cluster, roles: &str, data: &Path) -> Output {
     let first = cluster.nodes().remove(0);
-    // With the key of its own cluster it would not even be heard.
+    // With the key of its own cluster, its gossip could not even be decrypted.
     drop(fs::remove_file(data.join("keyring.json")));
     let own = |address: &str| address.replace("127.0.0.1:", "127.0.0.99:");
     let agent_http = own(cluster.api());

@@ -1,10 +1,10 @@
-//! A development cluster ends with everything that it started, whichever way it ends.
+//! However a development cluster stops, all processes that it started stop too.
 
 use crate::cluster::Cluster;
 use crate::process;
 use crate::wait::{check, seconds, until};
 
-/// A cluster with tasks that would run on for long.
+/// A cluster with long-running tasks.
 fn busy(masters: u8, agents: u8) -> Cluster {
     let cluster = Cluster::start(masters, agents);
     cluster.run(&["run", "--detach", "--count", "4", "--", "sleep", "1000"]);

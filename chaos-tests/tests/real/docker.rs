@@ -1,6 +1,8 @@
-//! Tasks in containers of a Docker daemon: held, found again and ended as all others are, and gone with their tasks.
+//! Tasks in Docker containers are limited, recovered and killed like all others, and their
+//! containers are removed.
 //!
-//! The daemon is the test's own, with all that it has in one folder. It makes no networks and leaves nothing behind.
+//! The test runs its own daemon, with all its state in one directory. The daemon creates no
+//! networks and leaves nothing behind.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,7 +19,7 @@ use crate::nodes::{AGENT, Nodes, SOON};
 use crate::process::{self, ProcessId};
 use crate::wait::{check, until};
 
-/// An image with this machine's shell and nothing else of it but `sleep`.
+/// An image with only this machine's shell and `sleep`.
 const IMAGE: &str = "probe:1";
 const PACK: &str = "tar -chf - -C / bin/sh bin/sleep \
                     $(ldd /bin/sh /bin/sleep | grep -o '/lib[^ ]*' | sort -u | cut -c2-)";
@@ -26,7 +28,7 @@ const PACK: &str = "tar -chf - -C / bin/sh bin/sleep \
 struct Daemon {
     process: Child,
     folder: TempDir,
-    /// The control group in which its containers are.
+    /// The parent cgroup of its containers.
     groups: String,
 }
 
@@ -37,7 +39,7 @@ impl Daemon {
         fs::write(path("config.json"), "{}").expect("a file can be written");
         let log = File::create(path("log")).expect("a log can be made");
         let groups = format!("shoal-docker-{}", std::process::id());
-        // Whatever becomes of this test, it ends at last, and soon once it is told to.
+        // `timeout` stops the daemon even if the test dies, and kills it soon after a stop signal.
         let process = Command::new("timeout")
             .args(["--foreground", "--kill-after=60", "1800", "dockerd"])
             .arg(format!("--config-file={}", path("config.json")))
@@ -109,7 +111,7 @@ impl Daemon {
         });
     }
 
-    /// Ends it; nothing may be left but its folder.
+    /// Stops the daemon. Only its directory may remain.
     fn end(mut self) {
         until("nothing is left of the Docker daemon", SOON, || {
             self.stop();
@@ -120,9 +122,9 @@ impl Daemon {
         });
     }
 
-    /// Ends it and whatever it leaves, also of a test that failed.
+    /// Stops the daemon and cleans up, also after a failed test.
     fn stop(&mut self) {
-        // An agent that runs still would have other containers in the place of these.
+        // A running agent would replace the removed containers.
         for (agent, line) in process::in_folder(self.folder.path()) {
             if line.contains("--docker-socket=") {
                 kill(agent);
@@ -154,7 +156,7 @@ impl Daemon {
         }
     }
 
-    /// The control groups of its containers and those around them, which come last.
+    /// The cgroups of its containers, followed by their parents.
     fn groups(&self) -> Vec<PathBuf> {
         let root = Path::new("/sys/fs/cgroup");
         let mut places = folders(root);
@@ -171,7 +173,7 @@ impl Daemon {
         found
     }
 
-    /// What is mounted in its folder, the last one first.
+    /// The mounts below its directory, newest first.
     fn mounts(&self) -> Vec<String> {
         let table = fs::read_to_string("/proc/self/mountinfo").expect("mounts are listed");
         let places = table
@@ -197,7 +199,7 @@ fn kill(process: ProcessId) {
     }
 }
 
-/// The folders in a folder; none if that is not there.
+/// The subdirectories of a directory. Empty if it does not exist.
 fn folders(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let paths = entries.map(|entry| entry.path());
@@ -222,7 +224,7 @@ fn tasks_run_in_containers_of_a_docker_daemon() {
     a_run_ends_as_its_container(&nodes);
     an_app_lives_and_dies_with_its_container(&mut nodes, &daemon);
     what_an_agent_leaves_behind_ends_with_the_next_one(&mut nodes, &daemon, &flags);
-    // The daemon ends before it is another test's turn, and its agent before that.
+    // The agent stops first, and then the daemon, before the next test starts.
     nodes.stop("a2", Signal::TERM);
     daemon.end();
     nodes.end();
@@ -245,8 +247,8 @@ fn a_run_ends_as_its_container(nodes: &Nodes) {
     );
 }
 
-/// Its agent is killed and finds it again; what waits for the container is killed, and the container goes, too; and
-/// whoever stops the app is heard in the container.
+/// A restarted agent recovers the container. Killing the process that waits for the container
+/// removes it. Stopping the app signals the container.
 fn an_app_lives_and_dies_with_its_container(nodes: &mut Nodes, daemon: &Daemon) {
     let parameter = json!({ "key": "env", "value": "FROM=docker" });
     let healthy = "test -n \"$FROM\" && test ! -e /etc/passwd";
@@ -300,7 +302,7 @@ fn an_app_lives_and_dies_with_its_container(nodes: &mut Nodes, daemon: &Daemon) 
     assert_eq!(nodes.run("m1", &["logs", &task]), "from docker\nbye\n");
 }
 
-/// All that could hear of its end is killed, and its agent does not come back.
+/// Every process that watches the container is killed, and its agent does not return.
 fn what_an_agent_leaves_behind_ends_with_the_next_one(
     nodes: &mut Nodes,
     daemon: &Daemon,
@@ -321,7 +323,7 @@ fn what_an_agent_leaves_behind_ends_with_the_next_one(
     daemon.until("the next agent has ended it", <[String]>::is_empty);
 }
 
-/// The newest task of the app; nothing while there is none.
+/// The newest task of the app, or an empty string if there is none.
 fn task_of(nodes: &Nodes) -> String {
     let tasks = http::json(&nodes.http("m1"), "/v2/apps/held/tasks");
     let tasks = tasks.expect("Marathon's API answers");

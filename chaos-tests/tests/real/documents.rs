@@ -1,7 +1,7 @@
-//! Every command in the documents is run as it stands there, in order, and shows what is shown.
+//! Runs every command in the documents verbatim and in order, and compares its output.
 //!
-//! Each document has a folder, a shell and ports of its own. `shoal dev` listens where nobody else
-//! does; the ports of the documents are replaced on the way in, and put back on the way out.
+//! Each document has its own directory, shell and ports. `shoal dev` listens on unused ports, which
+//! replace the document's ports in commands, and are replaced by them in the output.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -23,9 +23,9 @@ use crate::wait::{check, seconds, until};
 
 /// How long one command may take, on a busy machine.
 const PATIENCE: Duration = seconds(90);
-/// What ends the output of a command.
+/// Marks the end of a command's output.
 const END: &str = "@@end ";
-/// Ports of the documents, and by how much each is off the first.
+/// The ports in the documents, each with its offset from the first.
 const PORTS: [(&str, u16); 5] = [
     ("5050", 0),
     ("5051", 1),
@@ -36,7 +36,7 @@ const PORTS: [(&str, u16); 5] = [
 /// Ports that documents publish, and their offsets from the API port. The results lie between the
 /// DNS ports and the task ports of tests.
 const PUBLISHED_PORTS: [(&str, u16); 2] = [("8080", 7000), ("8081", 7001)];
-/// What documents find in the clone that they are read in.
+/// The directories of the repository that documents refer to.
 const OF_THE_CLONE: [&str; 3] = ["chaos-tests", "dashboards", "docs"];
 /// Words in a command which show that tasks listen on ports of the default range.
 const USES_TASK_PORTS: [&str; 2] = ["PORT", "--demo"];
@@ -391,7 +391,7 @@ impl Session {
         })
     }
 
-    /// Starts a command beside the shell and waits until it has printed what is shown.
+    /// Starts a background command, and waits for its expected output.
     fn beside(&mut self, command: &blocks::Command) {
         let path = self
             .folder
@@ -412,7 +412,7 @@ impl Session {
         until(&self.at(command), PATIENCE, || {
             let came = fs::read_to_string(&path).unwrap_or_default();
             let came: Vec<String> = came.lines().map(|line| self.there(line)).collect();
-            // It goes on printing while it is looked at.
+            // The command may print more lines meanwhile, so a prefix must match.
             let enough = (0..=came.len()).any(|end| matches(shown, &came[..end]));
             check(enough, || {
                 format!("it shows {shown:#?} and prints {came:#?}")
@@ -429,7 +429,7 @@ impl Session {
         )
     }
 
-    /// A text of the document with the ports of this session.
+    /// Replaces the document's ports with those of this session.
     fn here(&self, text: &str) -> String {
         let text = PORTS.iter().fold(text.to_owned(), |text, (port, off)| {
             text.replace(&format!(":{port}"), &format!(":{}", self.port + off))
@@ -439,7 +439,7 @@ impl Session {
         })
     }
 
-    /// A text of this session with the ports and folders of the documents.
+    /// Replaces the ports and directories of this session with the document's.
     fn there(&self, text: &str) -> String {
         let text = PORTS.iter().fold(text.to_owned(), |text, (port, off)| {
             text.replace(&format!(":{}", self.port + off), &format!(":{port}"))
@@ -451,7 +451,7 @@ impl Session {
             .replace(&*self.folder.path().to_string_lossy(), "~")
     }
 
-    /// Ends what runs beside the shell, as Ctrl-C would, and looks that nothing is left.
+    /// Stops the background commands as Ctrl-C would, and checks that no process remains.
     fn end(mut self) {
         for child in &self.beside {
             ProcessId(i32::try_from(child.id()).expect("a pid fits")).signal(Signal::TERM);
@@ -468,14 +468,14 @@ impl Session {
             let status = self.shell.try_wait().map_err(|why| why.to_string())?;
             check(status.is_some(), || "it runs".to_owned())
         });
-        // Keepers outlive the nodes that a document ends, on purpose; they are of no use to it.
+        // Keepers outlive their nodes by design, so they are stopped here.
         process::stop_all_in(self.folder.path());
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // Empty after an end in good order; otherwise the test has failed.
+        // This is empty unless the test has failed.
         for child in &mut self.beside {
             let (_, _) = (child.kill(), child.wait());
         }
@@ -486,7 +486,7 @@ impl Drop for Session {
     }
 }
 
-/// A shell that works in the folder and finds `shoal` first.
+/// A shell in this directory, with the built `shoal` first in its `PATH`.
 fn shell(folder: &Path) -> Command {
     let path = std::env::var("PATH").unwrap_or_default();
     let mut shell = Command::new("bash");
@@ -497,7 +497,7 @@ fn shell(folder: &Path) -> Command {
     shell
 }
 
-/// What a reader has: the clone, and a `shoal` that was built.
+/// Sets up what a reader has: the repository and a built `shoal`.
 fn prepare(folder: &Path, port: u16) {
     for name in OF_THE_CLONE {
         symlink(root().join(name), folder.join(name)).expect("a link can be made");

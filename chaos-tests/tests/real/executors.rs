@@ -1,5 +1,5 @@
-//! An executor of a framework, on unmodified pymesos: started once, found again by its agent, told and heard, and
-//! used until it is dismissed.
+//! A custom executor on unmodified pymesos starts once, is recovered by its agent, exchanges
+//! messages, and is reused until it is shut down.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -52,7 +52,7 @@ fn an_executor_outlives_its_agent() {
     let heard = |step: &str, text: &str| json!({"step": step, "echo": ["runner", text]});
     assert_eq!(next(), heard("running", "heard hello"));
 
-    // Its tasks have no process and no folder but its own.
+    // Its tasks share its process and its sandbox.
     let line = "echo $MESOS_EXECUTOR_ID; ls stdout";
     let said = cluster.run(&["exec", "a", "--", "sh", "-c", line]);
     assert_eq!(said, "runner\nstdout\n");

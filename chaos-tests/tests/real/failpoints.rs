@@ -1,5 +1,5 @@
-//! Masters, agents and keepers die at every point between knowing and telling, one round after the
-//! other in one cluster: each task runs once, its end is told, the replicas agree, and nothing is left.
+//! Masters, agents and keepers crash at each failpoint, in successive rounds on one cluster. Each
+//! task runs once, its end is reported, the replicas agree, and nothing is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,8 +20,8 @@ const AGENTS: u8 = 2;
 /// How long anything may take on a busy machine.
 const PATIENCE: std::time::Duration = seconds(60);
 
-/// Points at which processes die while one run goes on: one of a master, and one of an agent or a
-/// keeper. What a keeper did not see of its tasks' ends nobody knows, so those rounds are told apart.
+/// The failpoints of each round: one in a master, and one in an agent or a keeper. A crashed keeper
+/// loses exit statuses, so its rounds are checked separately.
 fn rounds() -> Vec<Vec<Point>> {
     let of = |kind: &str| -> Vec<Point> {
         let all = Point::ALL.iter().copied();
@@ -35,13 +35,14 @@ fn rounds() -> Vec<Vec<Point>> {
     (0..count).map(|at| both(at).copied().collect()).collect()
 }
 
-/// One run and what came of it.
+/// One run and its result.
 struct Run {
     number: u64,
     tasks: Vec<String>,
 }
 
-/// Creates a run whose tasks each leave a mark. Who is not told that it was created asks for another.
+/// Creates a run whose tasks each leave a mark. If the creation is not confirmed, it creates
+/// another.
 fn create(cluster: &Cluster, name: &str, marks: &Path) -> Run {
     let script = format!("echo $MESOS_EXECUTOR_ID >> {}; sleep 0.3", marks.display());
     let count = format!("--count={TASKS}");
@@ -61,7 +62,7 @@ fn create(cluster: &Cluster, name: &str, marks: &Path) -> Run {
     })
 }
 
-/// The states of a run's tasks once all have ended, as any master tells.
+/// The states of a run's tasks once all have ended, from any master.
 fn ends(cluster: &Cluster, run: &Run) -> BTreeMap<String, Value> {
     until("all tasks have ended", PATIENCE, || {
         let mut why = "there are no masters".to_string();
@@ -116,7 +117,7 @@ fn check_marks(marks: &Path, run: &Run, ends: &BTreeMap<String, Value>, round: &
         let ran = seen.contains_key(task.as_str());
         match end["state"].as_str() {
             Some("TASK_FINISHED") => assert!(ran, "{round:?}: {task} never ran, and is {end}"),
-            // Its end, or whether it was started at all, was seen by nobody who lives.
+            // No surviving process saw whether the task started, or how it ended.
             Some("TASK_FAILED") if keeper_died => {
                 let message = end["message"].as_str().unwrap_or_default();
                 assert!(message.contains("keeper"), "{round:?}: {task} is {end}");
@@ -126,8 +127,8 @@ fn check_marks(marks: &Path, run: &Run, ends: &BTreeMap<String, Value>, round: &
     }
 }
 
-/// All masters have applied the same, and none of them halted: each compares its state with the
-/// others', and halts where most of them differ.
+/// Checks that all masters have applied the same entries, and that none has halted. A master halts
+/// if its state differs from the majority's.
 fn check_replicas(cluster: &Cluster) {
     until("all masters have applied the same", PATIENCE, || {
         let mut applied = BTreeSet::new();

@@ -44,7 +44,7 @@ fn two_may_be_lost_and_a_spare_replaces_the_dead() {
     nodes.start("spare", &["--roles=master", REPLACE]);
     nodes.until_voters("m1", &["m1", "m2", "m3", "m4", "spare"]);
 
-    // The dead one was replaced for ever, and says so.
+    // The dead master was replaced permanently, and reports that when it starts.
     let refused = nodes.refused("m5");
     let text = said(&refused);
     assert!(text.contains("removed from the quorum"), "{text}");

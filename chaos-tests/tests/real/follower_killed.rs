@@ -1,5 +1,5 @@
-//! Masters that a framework is not attached to die: a framework that must not lose its connection,
-//! because its failover timeout is zero, notices nothing.
+//! A framework is unaffected when masters other than its own die. Its failover timeout is zero, so
+//! it must not lose its connection.
 
 use std::fs;
 
@@ -13,7 +13,8 @@ use crate::wait::seconds;
 
 const TASKS: usize = 20;
 
-/// Runs tasks for a framework at a follower that end only after what `hurt` does to the others.
+/// Runs the tasks of a framework that is attached to a follower. They end only after `hurt` has
+/// disrupted the other masters.
 fn undisturbed(hurt: impl FnOnce(&Cluster, &Node)) {
     let python = match machine::pymesos() {
         Ok(python) => python,

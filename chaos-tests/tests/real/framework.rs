@@ -18,13 +18,13 @@ use crate::{machine, tls_switch};
 /// What the framework is to do.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// How many commands.
+    /// The number of tasks.
     pub tasks: usize,
-    /// Each; `{number}` and `{id}` stand for the task's.
+    /// The command of each task. `{number}` and `{id}` are replaced with the task's values.
     pub command: String,
-    /// Of the framework, in seconds.
+    /// The framework's failover timeout, in seconds.
     pub failover_timeout: u32,
-    /// The states that count as ends, by comma.
+    /// The accepted terminal states, separated by commas.
     pub wanted: &'static str,
     /// The master that it dials first, by name.
     pub first: String,
@@ -77,7 +77,7 @@ impl Framework {
             .count()
     }
 
-    /// Waits until so many tasks were seen in this state.
+    /// Waits until `wanted` tasks were seen in this state.
     pub fn until_count(&self, state: &str, wanted: usize, patience: Duration) {
         until(&format!("{wanted} tasks are {state}"), patience, || {
             let count = self.count(state);
@@ -96,7 +96,7 @@ impl Framework {
             .cloned()
     }
 
-    /// Waits for its end; it must have got all that it wanted.
+    /// Waits for the framework to exit, and asserts that it succeeded.
     pub fn succeed(mut self, patience: Duration) -> Summary {
         let summary = until("the framework ends", patience, || {
             self.summary()
@@ -118,19 +118,19 @@ impl Drop for Framework {
     }
 }
 
-/// What the framework tells at its end.
+/// The summary that the framework prints when it exits.
 #[derive(Clone, Debug)]
 pub struct Summary(Value);
 
 impl Summary {
-    /// A figure.
+    /// A numeric field.
     pub fn number(&self, name: &str) -> u64 {
         self.0[name]
             .as_u64()
             .unwrap_or_else(|| panic!("the summary has no {name}: {:#}", self.0))
     }
 
-    /// A list of texts.
+    /// A field that is a list of strings.
     pub fn list(&self, name: &str) -> Vec<String> {
         let list = self.0[name].as_array();
         let list = list.unwrap_or_else(|| panic!("the summary has no {name}: {:#}", self.0));

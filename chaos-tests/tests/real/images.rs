@@ -1,4 +1,4 @@
-//! A run in the files of an image, as users ask for it, from a registry that is a folder.
+//! Runs and services in container images, from a registry that serves a directory.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::process;
 
-/// Serves each file by the last part of a URL; gives back where.
+/// Serves each file by the last segment of its URL. Returns the server's address.
 fn serve(folder: PathBuf) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = listener.local_addr().expect("a listener has an address");
@@ -32,14 +32,14 @@ fn serve(folder: PathBuf) -> String {
                 "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n",
                 body.len()
             );
-            // Who does not get an answer says so.
+            // The client reports a missing response.
             let _broken = (&stream).write_all(&[head.as_bytes(), &body].concat());
         }
     });
     address.to_string()
 }
 
-/// Puts a part of an image into a folder, and says what a manifest says of it.
+/// Writes a blob to a directory, and returns its descriptor for a manifest.
 fn add(folder: &Path, bytes: &[u8]) -> Value {
     let file = folder.join("new");
     fs::write(&file, bytes).expect("a file can be written");
@@ -50,7 +50,7 @@ fn add(folder: &Path, bytes: &[u8]) -> Value {
     json!({ "digest": digest, "size": bytes.len() })
 }
 
-/// Its image has this machine's shell, and nothing else of it.
+/// The image contains only this machine's shell.
 pub fn a_run_has_the_files_of_its_image(cluster: &Cluster) {
     if !rustix::process::getuid().is_root() {
         return shoal_testkit::skip("the check of images needs root");
@@ -74,7 +74,7 @@ pub fn a_run_has_the_files_of_its_image(cluster: &Cluster) {
     no_task_writes_to_its_keeper(cluster);
 }
 
-/// Who is root in an image can come by the program of its keeper, which is that of the whole node.
+/// Root in a container can reach the keeper's binary, which the whole node runs.
 fn no_task_writes_to_its_keeper(cluster: &Cluster) {
     let all = process::in_folder(&cluster.data()).into_iter();
     let keepers: Vec<_> = all

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use crate::cluster::said;
 use crate::nodes::Nodes;
 
-/// All files of a folder with their contents.
+/// All files of a directory, with their contents.
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = fs::read_dir(folder)
         .expect("the folder can be listed")
@@ -58,7 +58,7 @@ fn files_are_read_and_left_alone() {
     assert!(stopped.contains("running    false"), "{stopped}");
     assert!(before == contents(&master), "nothing was changed");
 
-    // Nothing but a byte of the second record is another; every look names the file and the place.
+    // One byte of the second record is changed. Each inspection must name the file and the offset.
     let (segment, good) = before
         .iter()
         .find(|(path, _)| path.to_string_lossy().contains("log-"))

@@ -1,9 +1,11 @@
-//! What Jepsen asked of Chronos, asked of a real cluster: five machines with networks of their own, jobs added at each
-//! of them, and two cut off from the others meanwhile. Every time of every acknowledged job must have had its run.
+//! Jepsen's Chronos test on a real cluster. Five machines in separate networks each add jobs, while
+//! two are partitioned from the others. Every scheduled time of every acknowledged job must have a
+//! run.
 //!
-//! CI asks it in two minutes. `SHOAL_JEPSEN=original` asks it with the timing of the original, which takes a quarter of
-//! an hour; any name of the simulator's terms that cut machines in halves will do. `SHOAL_JEPSEN_RUNS=5` asks five
-//! clusters at the same time, each with networks of its own and half a minute after the one before.
+//! In CI it takes two minutes. `SHOAL_JEPSEN=original` uses the original timing, which takes 15
+//! minutes. The name of any of the simulator's terms that partition the machines in halves works
+//! too. `SHOAL_JEPSEN_RUNS=5` tests five clusters concurrently, each in its own networks, and
+//! starts them 30 seconds apart.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +25,7 @@ use crate::wait::{eventually, seconds, until_moment};
 const MACHINES: usize = CLIENTS as usize;
 /// The port of Chronos' packages, which the original calls.
 const PORT: u16 = 4400;
-/// Between the beginnings of two trials, so that their networks break one after the other.
+/// The delay between the starts of two trials, so that their partitions happen in turn.
 const APART: Duration = seconds(30);
 
 fn start() -> Nodes {
@@ -70,7 +72,7 @@ fn command(asked: &Asked, folder: &Path) -> String {
     )
 }
 
-/// One client adds jobs at its machine; gives those that were acknowledged.
+/// Adds jobs at one machine, and returns those that were acknowledged.
 fn add(
     number: usize,
     mut rng: Prng,
@@ -181,7 +183,7 @@ fn each_time_has_its_run_though_the_network_breaks() {
     let terms = terms.unwrap_or_else(|| panic!("SHOAL_JEPSEN={name} are no terms with halves"));
     let trials = std::env::var("SHOAL_JEPSEN_RUNS").unwrap_or_else(|_| "1".to_owned());
     let trials: u32 = trials.parse().expect("SHOAL_JEPSEN_RUNS is a number");
-    // Each thread goes into a network of its own, and must not come back.
+    // Each trial needs its own thread, which enters a network namespace permanently.
     let trials = (0..trials).map(|number| thread::spawn(move || trial(terms, number)));
     let trials: Vec<_> = trials.collect();
     let ended: Vec<_> = trials.into_iter().map(thread::JoinHandle::join).collect();

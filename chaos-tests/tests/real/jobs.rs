@@ -1,5 +1,5 @@
-//! Jobs as clients of Chronos know them, at a master that does not lead: a run that is over when somebody says so, what
-//! it worked off and wrote, and who leads.
+//! Chronos' API at a follower: an asynchronous run that a client completes, its progress and
+//! output, and the leader's address.
 
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ fn a_run_is_over_when_its_client_says_so_and_its_output_is_kept() {
         check(waits, || run.to_string())?;
         Ok(run["task"].as_str().unwrap_or_default().to_owned())
     });
-    // No time is made up for whose run has not ended.
+    // A time whose run is still active is not backfilled.
     let run = last_run(api).expect("it is there");
     let due = run["due"].as_f64().expect("it was due");
     let around = json!({ "from": due - 1.0, "to": due + 1.0 });
@@ -74,7 +74,7 @@ fn a_run_is_over_when_its_client_says_so_and_its_output_is_kept() {
     assert_eq!(statistics["histogram"]["count"], 1);
     assert_eq!(statistics["taskStatHistory"][0]["numElementsProcessed"], 5);
 
-    // It has had its only time, and is off. Chronos drops what is asked for then, and so is it here.
+    // The job is disabled after its only time. Like Chronos, Shoal then ignores a manual run.
     done("PUT /scheduler/job/batch", json!({}));
     let left_out = last_run(api).expect("it is in the history");
     assert_eq!(left_out["state"], "skipped");
@@ -87,7 +87,7 @@ fn a_run_is_over_when_its_client_says_so_and_its_output_is_kept() {
     cluster.end();
 }
 
-/// The last run of the job, or what stands for it.
+/// The last entry in the job's history.
 fn last_run(api: &str) -> Result<Value, String> {
     let document = http::json(api, "/shoal/v1/jobs/batch/runs")?;
     let last = document["runs"].as_array().and_then(|runs| runs.last());

@@ -1,5 +1,5 @@
-//! All masters are killed, and the agent after them: a job that the agent runs by itself goes on, and once the
-//! masters are back its history tells of each time once.
+//! All masters are killed, and then the agent. A local job keeps running, and once the masters
+//! return, its history has each scheduled time once.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,13 +16,13 @@ const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
 /// Seconds between two times of the job.
 const PERIOD: f64 = 2.0;
 
-/// When the runs were due that left a mark, in milliseconds.
+/// The due times of the runs that left a mark, in milliseconds.
 fn marks(path: &Path) -> Vec<String> {
     let text = fs::read_to_string(path).unwrap_or_default();
     text.lines().map(str::to_string).collect()
 }
 
-/// Waits for so many further runs.
+/// Waits for `runs` more runs.
 fn until_more(what: &str, path: &Path, runs: usize) {
     let before = marks(path).len();
     until(what, SOON, || {
@@ -33,7 +33,7 @@ fn until_more(what: &str, path: &Path, runs: usize) {
     });
 }
 
-/// Has the agent run a job that does this while the clock is not trusted; where its runs leave their marks.
+/// Deploys a local job with this policy for an untrusted clock. Returns the path of its marks.
 fn begin(nodes: &Nodes, name: &str, untrusted: &str) -> PathBuf {
     let (path, definition) = (nodes.path(name), nodes.path("job.json"));
     let job = json!({
@@ -67,7 +67,7 @@ fn a_wrong_clock_holds_a_job_or_does_not_count() {
     let preload = format!("LD_PRELOAD={}", library.display());
     let mut nodes = Nodes::cluster(1, 1, &[]);
     let (runs, held) = (begin(&nodes, "runs", "run"), begin(&nodes, "held", "hold"));
-    // Ten years ahead beside a master, then as many behind and alone.
+    // Ten years ahead with a master, and then ten years behind without one.
     for set in ["FAKETIME=+3650d", "FAKETIME=-3650d"] {
         nodes.stop("a1", Signal::TERM);
         nodes.again_behind("a1", &[&preload, "DONT_FAKE_MONOTONIC=1", set]);
@@ -120,7 +120,7 @@ fn a_job_goes_on_without_any_master() {
     nodes.end();
 }
 
-/// Each time has its place in the history, and each run that this tells of left one mark.
+/// Asserts that the history has each scheduled time, and that each run in it left one mark.
 fn assert_complete(history: &Value, marks: &[String]) {
     let time = |run: &Value, key: &str| run[key].as_f64().expect("it is a time");
     let mut runs = history["runs"].as_array().cloned().expect("there are runs");
@@ -130,7 +130,7 @@ fn assert_complete(history: &Value, marks: &[String]) {
         assert!((between - PERIOD).abs() < 0.01, "{between} s: {pair:?}");
     }
     let ran = runs.iter().filter_map(|run| run["task"].as_str());
-    // The id of a task begins with `ct:` and when it was due.
+    // A task's id begins with `ct:` and its due time.
     let ran: Vec<&str> = ran.filter_map(|task| task.split(':').nth(1)).collect();
     let once: BTreeSet<&String> = marks.iter().collect();
     assert_eq!(once.len(), marks.len(), "no time had two runs: {marks:?}");

@@ -1,5 +1,4 @@
-//! A master loses its disk: it comes back under a new Raft id, takes its old self's place, and its
-//! vote counts.
+//! A master loses its disk. It rejoins under a new Raft id, replaces its old entry, and votes.
 
 use std::fs;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! What every node tells about itself: health, members, and metrics that Prometheus' own tool accepts.
+//! Every node reports its health, its members, and metrics that `promtool` accepts.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -11,8 +11,8 @@ use crate::http;
 use crate::machine;
 use crate::wait::{check, seconds, until};
 
-/// An app that listens on port 80 of a bridge is healthy there, and is found by a port of its machine. Gives back the
-/// files by which the kernel holds its network, which is to be gone with the cluster.
+/// An app on port 80 of a bridge is healthy, and is reachable through a host port. Returns the
+/// files that pin its network namespace, which must be removed with the cluster.
 pub fn an_app_listens_where_others_do_too(cluster: &Cluster) -> Vec<PathBuf> {
     if !rustix::process::getuid().is_root() {
         shoal_testkit::skip("the check of bridge networks needs root");
@@ -56,7 +56,7 @@ pub fn an_app_listens_where_others_do_too(cluster: &Cluster) -> Vec<PathBuf> {
     spaces(cluster)
 }
 
-/// What the agents of a cluster have noted of networks.
+/// The network namespaces that the agents of a cluster have recorded.
 fn spaces(cluster: &Cluster) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for node in cluster.nodes() {

@@ -15,7 +15,7 @@ use crate::http::{self, Answer};
 use crate::machine;
 use crate::wait::{seconds, until};
 
-/// Posts a call and gives back what came.
+/// Posts a call, and returns the response.
 fn post(address: &str, call: &Value) -> Answer {
     let body = call.to_string();
     let head = format!(
@@ -56,7 +56,7 @@ impl Stream {
             .clone()
     }
 
-    /// Waits for an event; gives back its place among all.
+    /// Waits for an event, and returns its position in the stream.
     fn until(&self, what: &str, is: impl Fn(&Value) -> bool) -> usize {
         until(what, seconds(60), || {
             let all = self.all();
@@ -66,7 +66,7 @@ impl Stream {
     }
 }
 
-/// Sends a call whose answer does not end.
+/// Sends a call whose response is a stream.
 fn subscribe(address: &str, path: &str, call: &Value) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("a master listens");
     let body = call.to_string();
@@ -111,7 +111,7 @@ fn task_of(event: &Value) -> Option<&str> {
     updated.or_else(|| event["task_added"]["task"]["task_id"]["value"].as_str())
 }
 
-/// The agent with that id, by what `shoal dev` told.
+/// The address of the agent with this id, from the output of `shoal dev`.
 fn agent_http(cluster: &Cluster, id: &str) -> String {
     let slaves = http::json(cluster.api(), "/slaves").expect("a master lists agents");
     let slaves = slaves["slaves"].as_array().expect("a list").clone();
@@ -121,7 +121,7 @@ fn agent_http(cluster: &Cluster, id: &str) -> String {
     address.expect("a pid has an address").to_owned()
 }
 
-/// They raise whatever is no success, and each answer is read.
+/// The drivers raise an exception for every failure, and parse every response.
 #[test]
 fn the_python_drivers_for_operators_work_unchanged() {
     let python = match machine::pymesos() {
@@ -192,7 +192,7 @@ fn an_operator_follows_a_task_at_any_master() {
     cluster.end();
 }
 
-/// A task that runs and fails its health check: the operator hears of that, too.
+/// A failed health check of a running task appears in the operator's stream.
 fn health_is_told(stream: &Stream, cluster: &Cluster) {
     let check = json!({
         "protocol": "COMMAND", "command": { "value": "false" },
@@ -217,7 +217,7 @@ fn health_is_told(stream: &Stream, cluster: &Cluster) {
     assert!(String::from_utf8_lossy(&command).contains("sleep"), "{pid}");
 }
 
-/// A framework that may not stay away at all subscribes and closes its connection.
+/// A framework with a failover timeout of 0 subscribes, and closes its connection.
 fn framework_comes_and_goes(stream: &Stream, master: &str) {
     let info = json!({"user": "nobody", "name": "guest", "failover_timeout": 0.0});
     let call = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
@@ -237,7 +237,7 @@ fn framework_comes_and_goes(stream: &Stream, master: &str) {
     });
 }
 
-/// Metrics that every Mesos has, and its exporters miss, of those that are not counted by state or resource.
+/// The metrics that every Mesos has and its exporters need, apart from those per state or resource.
 const PROMISED: [&str; 55] = [
     "dropped_messages",
     "elected",
@@ -394,7 +394,7 @@ fn metrics_of_mesos(at: &str) {
     assert!(metrics.contains_key("allocator/mesos/allocation_run_latency_ms/p9999"));
 }
 
-/// What a master shows of a task's files, wherever the agent's session is.
+/// A master serves a task's files, whichever master has the agent's session.
 fn files_through(master: &str, task: &str) {
     let sandbox = format!("/frameworks/shoal-runs/executors/{task}/runs/latest");
     let get = |path: &str| http::get(master, path, "*/*").expect("a master answers");
@@ -426,7 +426,7 @@ fn files_through(master: &str, task: &str) {
     assert_eq!(infos.len(), rows.as_array().map_or(0, Vec::len));
 }
 
-/// The level of a node's log can be raised, and falls by itself.
+/// A node's log level can be raised, and reverts by itself.
 fn log_more_for_a_while(cluster: &Cluster, node: &Node) {
     let master = &node.http;
     let file = cluster.data().join(format!("{}.log", node.name));
@@ -455,7 +455,7 @@ fn log_more_for_a_while(cluster: &Cluster, node: &Node) {
     });
 }
 
-/// What an agent shows of a task's files, and that it shows no others.
+/// An agent serves a task's files, and no others.
 fn files(agent: &str, task: &str) {
     let state = http::json(agent, "/slave(1)/state").expect("an agent lists its state");
     let groups = ["frameworks", "completed_frameworks"];

@@ -1,5 +1,6 @@
-//! What `shoal dashboards` writes, judged by Prometheus itself: its rules are valid and proven, and with its
-//! `prometheus.yml` on a TLS cluster every panel shows something, and only a broken service raises an alert.
+//! Checks the output of `shoal dashboards` with Prometheus. The rules are valid and pass their
+//! tests. With its `prometheus.yml` on a TLS cluster, every panel has data, and only a broken
+//! service raises an alert.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +13,7 @@ use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 use crate::{http, machine};
 
-/// Alerts about how fast or full the machine under the test is, which is not what is tested.
+/// Alerts that depend on the speed or the free space of the test machine. They are ignored.
 const OF_THE_MACHINE: [&str; 11] = [
     "ShoalDiskSlow",
     "ShoalHttpSlow",
@@ -116,7 +117,7 @@ fn promtool_accepts_and_proves_the_rules() {
         let output = promtool(&arguments);
         assert!(output.status.success(), "{arguments:?}: {}", said(&output));
     }
-    // The proof can fail: rules that fire at nothing do not pass.
+    // A negative control: rules that never fire must fail the tests.
     let rules = folder.path().join("prometheus/ShoalNoLeader.yml");
     let text = fs::read_to_string(&rules).expect("the rules can be read");
     let broken = text.replace("(shoal_raft_leading) == 0", "(shoal_raft_leading) == 9");
@@ -230,7 +231,7 @@ fn every_panel_shows_data_and_nothing_fires() {
     let mut queries = panel_queries(&files.join("grafana"));
     assert!(queries.len() > 60, "there are {} queries", queries.len());
     until("every panel shows data", seconds(60), || {
-        // Requests and launches go on, so that there is something to see.
+        // Requests and launches continue, so that the panels have data.
         cluster.run(&["run", "--", "true"]);
         let lane = cluster
             .shoal(&["run", "--lane", "quick", "--", "true"])
@@ -406,7 +407,7 @@ impl Drop for Server {
     }
 }
 
-/// A text as the value in an address.
+/// Percent-encodes a query value.
 fn encoded(text: &str) -> String {
     let bytes = text.bytes();
     bytes

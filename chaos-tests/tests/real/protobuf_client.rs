@@ -1,5 +1,5 @@
-//! A framework that speaks protobuf, written against the wire table alone, drives a cluster through
-//! everything that the scheduler API serves. It refuses whatever the table does not say.
+//! A protobuf framework, written only from the wire table, exercises the whole scheduler API. It
+//! rejects any message that does not match the table.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -13,21 +13,21 @@ use crate::wait::seconds;
 use crate::wire::Table;
 
 const PROTOBUF: &str = "application/x-protobuf";
-/// Heartbeats that may pass until an event that is waited for; one comes every 15 s.
+/// How many heartbeats may precede an expected event. One arrives every 15 s.
 const BEATS: usize = 3;
 
-/// A subscription and whatever is needed to speak on it.
+/// A subscription, and the state that its calls need.
 pub struct Framework {
     table: Table,
     address: String,
     chunks: BufReader<TcpStream>,
-    /// What has come and is no whole record.
+    /// The received bytes of an incomplete record.
     bytes: VecDeque<u8>,
-    /// Came while something else was asked for.
+    /// Offers that arrived while the test waited for another event.
     offers: VecDeque<Value>,
     /// The id of the stream.
     pub stream: String,
-    /// As the master gave it.
+    /// The framework id that the master assigned.
     pub id: Value,
 }
 
@@ -122,8 +122,7 @@ impl Framework {
         self.bytes.pop_front()
     }
 
-    /// The next event of that type; heartbeats may come between, and offers, which are kept for
-    /// whoever asks for them.
+    /// The next event of this type. Heartbeats are skipped, and offers are queued for later.
     pub fn next(&mut self, kind: &str) -> Value {
         if kind == "OFFERS"
             && let Some(offers) = self.offers.pop_front()
@@ -168,7 +167,7 @@ impl Framework {
         status
     }
 
-    /// Makes a call that must be taken.
+    /// Makes a call that must be accepted.
     pub fn call(&self, kind: &str, rest: &Value) {
         let mut call = rest.clone();
         call["type"] = kind.into();
@@ -255,7 +254,7 @@ fn a_strict_protobuf_framework_does_everything() {
     assert_eq!(failed["message"], "Command exited with status 3");
     assert_eq!(failed["agent_id"], offer["agent_id"]);
 
-    // A failed id may be used again; of two tasks the bad one fails alone.
+    // The id of a failed task can be reused. Of two tasks, only the invalid one fails.
     let offers = framework.next("OFFERS");
     launch(
         &framework,
@@ -311,7 +310,7 @@ fn a_strict_protobuf_framework_does_everything() {
     cluster.end();
 }
 
-/// Calls that are no calls, on a stream that is one.
+/// Invalid calls on a valid stream.
 fn refusals(framework: &Framework) {
     let encoded = |call: Value| framework.table.encode("scheduler.Call", &call);
     let unreadable = "Failed to parse body into Call protobuf";

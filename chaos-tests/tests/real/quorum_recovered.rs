@@ -1,5 +1,5 @@
-//! Two of three masters are lost for good: the third goes on alone, tasks are found, and the old ones
-//! cannot come back.
+//! Two of three masters are lost permanently. The third continues alone and recovers the tasks, and
+//! the lost ones cannot rejoin.
 
 use std::fs;
 
@@ -9,13 +9,13 @@ use crate::cluster::said;
 use crate::nodes::{Nodes, SOON};
 use crate::wait::{check, until};
 
-/// A task that says when it starts, and runs until it is killed.
+/// A task that records its start, and runs until it is killed.
 fn task(nodes: &Nodes) -> String {
     let witness = nodes.path("witness");
     format!("echo started >> {}; exec sleep 1000", witness.display())
 }
 
-/// Waits until the one task runs, by the word of that master.
+/// Waits until this master reports the task as running.
 fn until_running(nodes: &Nodes, master: &str) {
     until("the task runs", SOON, || {
         let document = nodes.json(master, &["ps"])?;
@@ -34,7 +34,7 @@ fn a_survivor_goes_on_and_finds_its_tasks() {
     let folder = |nodes: &Nodes, name: &str| nodes.data(name).display().to_string();
     let data = folder(&nodes, "m1");
 
-    // Not while it runs, and not while the cluster lives.
+    // Recovery is refused while the master runs, and while the cluster has a quorum.
     let output = nodes.output("m1", &["quorum", "recover", &data, "--yes-i-lose-data"]);
     assert!(
         said(&output).contains("another process"),
@@ -65,7 +65,7 @@ fn a_survivor_goes_on_and_finds_its_tasks() {
     until_running(&nodes, "m1");
     assert_eq!(nodes.run("m1", &["run", "--", "echo", "new"]), "new\n");
 
-    // A master of the old life is told, and its data directory stays refused.
+    // A master of the old incarnation is rejected, and its data directory stays refused.
     let text = said(&nodes.refused("m3"));
     assert!(text.contains("recovered or restored without it"), "{text}");
     let text = said(&nodes.refused("m3"));

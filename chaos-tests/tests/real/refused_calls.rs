@@ -1,5 +1,5 @@
-//! Calls of the scheduler API that make no sense: each gets the status or the event that Mesos gives,
-//! over a real connection, and nothing else comes of it.
+//! Invalid calls of the scheduler API, over a real connection. Each gets the status or the event
+//! that Mesos sends, and has no other effect.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::http::{self, Answer};
 use crate::protobuf_client::Framework;
 
-/// What is sent: the line of the request, headers, and the body.
+/// A request: its first line, its headers and its body.
 struct Sent {
     line: &'static str,
     headers: String,
@@ -58,7 +58,7 @@ impl Caller {
             .into_bytes()
     }
 
-    /// Sends all of these and lists what is not answered as it should be.
+    /// Sends all cases, and lists those with an unexpected response.
     fn expect(&self, cases: Vec<(Sent, u16, &str)>) {
         let mut wrong = Vec::new();
         for (sent, status, text) in cases {
@@ -102,7 +102,7 @@ const OTHER_STREAM: &str = "The stream ID '";
 const SYNTAX: &str = "Failed to parse body into JSON: ";
 const FIELDS: &str = "Failed to convert JSON into Call protobuf: ";
 
-/// What is refused, or taken, for its head.
+/// Cases that vary the headers.
 fn heads(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     let own = caller.headers();
     let stream = own.strip_prefix(JSON).expect("it stands first");
@@ -166,7 +166,7 @@ fn heads(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     ]
 }
 
-/// What is refused, or taken, for the line of its request.
+/// Cases that vary the request line.
 fn lines(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     let at = |line| Sent {
         line,
@@ -186,7 +186,7 @@ fn lines(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     ]
 }
 
-/// Bodies that are no call.
+/// Bodies that are not a call.
 fn garbled(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     let own = || caller.headers();
     let text = |text: &str| sent(own(), caller.text(text));
@@ -224,7 +224,7 @@ fn garbled(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     ]
 }
 
-/// Values that do not fit, and some that nearly do not.
+/// Values that are out of range, and some at the boundary.
 fn values(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     let text = |text: &str| sent(caller.headers(), caller.text(text));
     let nested = |field: &str, open: &str, close: &str| {
@@ -339,7 +339,7 @@ fn updates(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     ]
 }
 
-/// Calls without what they need.
+/// Calls that lack a required field.
 fn calls(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     let own = || caller.headers();
     let text = |text: &str| sent(own(), caller.text(text));
@@ -401,7 +401,7 @@ fn calls(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     ]
 }
 
-/// Calls without their own part.
+/// Calls that lack the message of their type.
 fn parts(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     let call = |call: Value| sent(caller.headers(), caller.body(&call));
     let mut cases = Vec::new();
@@ -460,7 +460,7 @@ fn parts(caller: &Caller) -> Vec<(Sent, u16, &'static str)> {
     cases
 }
 
-/// Frameworks that may not subscribe, and a part of what they are told.
+/// Frameworks that may not subscribe, each with a part of its error.
 fn bad_frameworks() -> Vec<(Value, &'static str)> {
     let multi = json!([{ "type": "MULTI_ROLE" }]);
     let one = |name: &str, value: Value| {
@@ -490,7 +490,7 @@ fn bad_frameworks() -> Vec<(Value, &'static str)> {
     ]
 }
 
-/// Tasks that cannot be launched, and the whole of what is said of each.
+/// Tasks that cannot be launched, each with its whole error message.
 fn bad_tasks() -> Vec<(Value, &'static str)> {
     let seconds = |number: i64| json!({ "nanoseconds": number });
     let cpus =
@@ -573,7 +573,7 @@ fn task(id: &str, agent: &Value, changes: &Value) -> Value {
     task
 }
 
-/// Each task has an operation of its own: some mistakes are told of all tasks of one.
+/// Each task has its own operation, because some errors fail all tasks of an operation.
 fn accept(offers: &[Value], tasks: &[Value]) -> Value {
     let launch = |task: &Value| json!({ "type": "LAUNCH", "launch": { "task_infos": [task] } });
     let launches: Vec<Value> = tasks.iter().map(launch).collect();
@@ -585,7 +585,7 @@ fn accept(offers: &[Value], tasks: &[Value]) -> Value {
 fn each_call_without_sense_gets_its_status() {
     let cluster = Cluster::start(1, 1);
     let mut framework = Framework::subscribe(cluster.api());
-    // What it would hold, the last command here needs.
+    // The last command of this test needs the resources that the offer would hold.
     let offer = framework.next("OFFERS")["offers"][0]["id"].clone();
     let decline = json!({ "offer_ids": [offer], "filters": { "refuse_seconds": 3600.0 } });
     framework.call("DECLINE", &json!({ "decline": decline }));
@@ -668,7 +668,7 @@ fn each_launch_without_sense_gets_its_event() {
         caller.framework.update("good", state);
     }
 
-    // Of offers that make no sense together, nothing is launched.
+    // An invalid combination of offers launches nothing.
     let offers = caller.framework.next("OFFERS");
     let live = offers["offers"][0]["id"].clone();
     let used = offer["id"].clone();
@@ -683,7 +683,7 @@ fn each_launch_without_sense_gets_its_event() {
         assert_eq!(status["reason"], "REASON_INVALID_OFFERS", "{status}");
         assert!(status.get("uuid").is_none(), "{status}");
     }
-    // The offer that stood twice is given back at once.
+    // The offer that was listed twice is returned at once.
     caller.framework.next("OFFERS");
     cluster.end();
 }

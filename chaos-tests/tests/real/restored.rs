@@ -1,5 +1,5 @@
-//! All masters are lost and a backup is restored: tasks go on, newer ones are orphans, nothing runs
-//! twice; and what is no good backup makes nothing.
+//! All masters are lost and a backup is restored. Tasks keep running, newer ones become orphans,
+//! and nothing runs twice. An invalid backup creates nothing.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::nodes::{Nodes, SOON};
 use crate::status::until_conditions;
 use crate::wait::{check, until};
 
-/// Starts a task that writes down that it started, and runs until it is killed.
+/// Starts a task that records its start, and runs until it is killed.
 fn start_task(nodes: &Nodes, name: &str) {
     let line = format!(
         "echo started >> {}; exec sleep 1000",
@@ -25,7 +25,7 @@ fn start_task(nodes: &Nodes, name: &str) {
     until_runs(nodes, "m1", name, false);
 }
 
-/// Waits until a task of that name runs, as an orphan or not, and gives its id.
+/// Waits until a task with this name runs, as an orphan or not, and returns its id.
 fn until_runs(nodes: &Nodes, master: &str, name: &str, orphan: bool) -> String {
     until(&format!("{name} runs"), SOON, || {
         let document = nodes.json(master, &["ps"])?;
@@ -97,7 +97,7 @@ fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Restores into a folder, which must be refused for that reason and make no node.
+/// Asserts that a restore into a directory is refused for this reason, and creates no node.
 fn refused(nodes: &Nodes, file: &Path, data: &Path, reason: &str) {
     let output = nodes.output("m1", &["restore", &text(file), "--data", &text(data)]);
     let why = said(&output);
@@ -106,7 +106,7 @@ fn refused(nodes: &Nodes, file: &Path, data: &Path, reason: &str) {
     assert!(!data.join("master").exists(), "nothing was made: {why}");
 }
 
-/// Every kind of file that is no good backup.
+/// Tries every kind of invalid backup file.
 fn bad_files(nodes: &Nodes, good: &Path) {
     let bytes = fs::read(good).expect("the backup can be read");
     let (file, data) = (nodes.path("bad"), nodes.path("restored-badly"));
@@ -175,7 +175,7 @@ fn a_backup_begins_a_new_life() {
     let table = nodes.run("m1", &["ps"]);
     assert!(table.contains("TASK_RUNNING (orphan)"), "{table}");
 
-    // A run of the new life is never mistaken for one that the backup does not know.
+    // A run of the new incarnation is never confused with one that the backup lacks.
     let done = nodes.run("m1", &["run", "--name", "newer", "--", "echo", "done"]);
     assert_eq!(done, "done\n");
     nodes.run("m1", &["kill", &orphan]);

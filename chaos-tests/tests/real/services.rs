@@ -1,4 +1,5 @@
-//! Services: an upgrade outlives its leader, one that scales itself does, too, and clients of Marathon work unchanged.
+//! Services: updates and autoscaling survive a leader change, and Marathon's clients work
+//! unchanged.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,7 +23,7 @@ use crate::wait::{check, seconds, until};
 
 const INSTANCES: u64 = 12;
 
-/// The client of PyPI ends on the first key, event or status that it does not know.
+/// The client from PyPI fails on any unknown key, event or status.
 #[test]
 fn the_python_client_of_marathon_works_unchanged() {
     let python = match machine::pymesos() {
@@ -46,8 +47,8 @@ fn the_python_client_of_marathon_works_unchanged() {
     cluster.end();
 }
 
-/// The scheduler of a framework is the instance of a service: the next one goes on as the same framework, and its tasks
-/// have run on.
+/// A framework's scheduler runs as a service. Its replacement resubscribes as the same framework,
+/// whose tasks have kept running.
 fn a_framework_outlives_its_scheduler(cluster: &Cluster, python: &Path) {
     let script = machine::beside("../../docs/steady_framework.py");
     let (python, script) = (python.display(), script.display());
@@ -92,7 +93,8 @@ fn a_framework_outlives_its_scheduler(cluster: &Cluster, python: &Path) {
     cluster.run(&["stop", "--wait", "/steady"]);
 }
 
-/// The leader is killed in the middle of a rolling upgrade: it goes on, and enough instances serve all the time.
+/// The leader is killed during a rolling update. The update continues, and enough instances stay
+/// healthy throughout.
 #[test]
 fn an_upgrade_outlives_its_leader() {
     let cluster = Cluster::start(3, 2);
@@ -141,7 +143,8 @@ fn an_upgrade_outlives_its_leader() {
     assert!(left.is_empty(), "these are left: {left:?}");
 }
 
-/// Its containers share a folder and know each other's ports, and who ends one of them ends the instance.
+/// A pod's containers share a directory and know each other's ports. Killing one stops the
+/// instance.
 fn a_pod_lives_and_dies_as_one(cluster: &Cluster) {
     let container = |name: &str, line: &str| {
         json!({
@@ -178,7 +181,7 @@ fn a_pod_lives_and_dies_as_one(cluster: &Cluster) {
     cluster.run(&["stop", "--wait", "/pod"]);
 }
 
-/// The only instance of a pod, once all is well with it.
+/// The only instance of a pod, once it is healthy.
 fn instance(cluster: &Cluster, pod: &str) -> Result<Value, String> {
     let status = answer(cluster, &format!("/v2/pods/{pod}::status"))?;
     let instances = status["instances"].as_array();
@@ -195,7 +198,7 @@ fn task_of(instance: &Value, container: usize) -> String {
     id.expect("a container has a task").to_owned()
 }
 
-/// What one instance leaves on its volume all containers of the next one find.
+/// All containers of a replacement instance see the data on the pod's volume.
 fn a_pod_comes_back_to_its_volume(cluster: &Cluster) {
     let container = |name: &str, line: &str, at: &str| {
         json!({
@@ -233,7 +236,7 @@ fn a_pod_comes_back_to_its_volume(cluster: &Cluster) {
     cluster.run(&["stop", "--wait", "/kept"]);
 }
 
-/// What one instance leaves on its volume the next one finds, until the service is removed.
+/// A volume keeps its data across instances, until the service is removed.
 fn an_instance_comes_back_to_its_volume(cluster: &Cluster) {
     let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 16 } });
     let db = json!({
@@ -279,7 +282,7 @@ fn an_instance_comes_back_to_its_volume(cluster: &Cluster) {
     });
 }
 
-/// A server that gives this number, whatever expression of Prometheus it is asked for.
+/// A mock Prometheus that answers every query with this number.
 fn prometheus(number: &Arc<AtomicU64>) -> String {
     crate::namespace::enter();
     let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
@@ -305,7 +308,7 @@ fn prometheus(number: &Arc<AtomicU64>) -> String {
     // It ends with the process of the test.
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // Who asked may be dead by now.
+            // The client may have been killed meanwhile.
             let _gone = answer(stream);
         }
     });
@@ -372,14 +375,14 @@ fn who_goes_first_has_a_place(cluster: &Cluster) {
     );
 }
 
-/// The app as any master that answers shows it.
+/// The app, from any master that responds.
 fn app(cluster: &Cluster) -> Result<Value, String> {
     let answer = answer(cluster, "/v2/apps/web")?;
     let app = answer.get("app").cloned();
     app.ok_or_else(|| format!("there is no app: {answer}"))
 }
 
-/// What the first master that can answers there.
+/// The response of the first master that can serve this path.
 fn answer(cluster: &Cluster, path: &str) -> Result<Value, String> {
     let masters = cluster.having("master").into_iter();
     let mut answers = masters.filter_map(|master| http::json(&master.http, path).ok());

@@ -1,4 +1,4 @@
-//! What tasks have used, as an agent with `task_usage` tells it at their end.
+//! An agent with `task_usage` reports the resource usage of a task when it ends.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::http;
 use crate::nodes::{AGENT, Nodes};
 use crate::wait::{seconds, until};
 
-/// Keeps a processor busy, and then 16 MiB in memory.
+/// Keeps a CPU busy, and then holds 16 MiB in memory.
 const WORK: &str = "n=0; while [ $n -lt 100000 ]; do n=$((n + 1)); done; \
                     a=x; for n in 1 2 3 4 5 6 7 8; do a=$a$a$a$a$a$a$a$a; done";
 

@@ -1,4 +1,4 @@
-//! Persistent volumes: what a task leaves on one, the next one finds, until somebody destroys it.
+//! A persistent volume keeps its data across tasks, until it is destroyed.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::http;
 use crate::protobuf_client::Framework;
 
-/// Sends a form as `curl --data-urlencode` does; gives the status and the text of the answer.
+/// Sends a form as `curl --data-urlencode` does. Returns the status and the body.
 fn form(address: &str, path: &str, agent: &str, resources: &Value) -> (u16, String) {
     let escaped: String = resources
         .to_string()
@@ -23,7 +23,7 @@ fn form(address: &str, path: &str, agent: &str, resources: &Value) -> (u16, Stri
     (answer.status, answer.text())
 }
 
-/// The volume among what is offered, with the offer.
+/// The next offer that has the volume, and that volume.
 fn offered(framework: &mut Framework) -> (Value, Value) {
     loop {
         let offers = framework.next("OFFERS");
@@ -44,7 +44,7 @@ fn accept(framework: &Framework, offer: &Value, operation: &Value) {
     framework.call("ACCEPT", &json!({ "accept": accept }));
 }
 
-/// Runs a command on the volume to its good end.
+/// Runs a command on the volume, and expects it to succeed.
 fn run(framework: &mut Framework, id: &str, command: &str) {
     let (offer, volume) = offered(framework);
     let cpus = json!({ "name": "cpus", "type": "SCALAR", "scalar": { "value": 0.1 },
@@ -96,7 +96,7 @@ fn a_task_finds_what_another_left_on_the_volume() {
     run(&mut framework, "writes", "echo what is kept > data/file");
     run(&mut framework, "reads", "grep -x 'what is kept' data/file");
 
-    // The framework destroys it, is told, and says that it was.
+    // The framework destroys the volume, receives the operation's status, and acknowledges it.
     let (offer, volume) = offered(&mut framework);
     let destroy = json!({ "type": "DESTROY", "id": { "value": "o" },
         "destroy": { "volumes": [volume] } });
@@ -114,7 +114,7 @@ fn a_task_finds_what_another_left_on_the_volume() {
     let volumes: Value = serde_json::from_str(&volumes).expect("it is JSON");
     assert_eq!(volumes, json!({ "volumes": [] }));
 
-    // An operator undoes the reservation, by the form that old tools send, once.
+    // An operator unreserves the disk with the form of the v0 API. That succeeds only once.
     let disk = json!([{ "name": "disk", "type": "SCALAR", "scalar": { "value": 64 },
         "role": "strict", "reservation": {} }]);
     let unreserve = |agent: &str| form(cluster.api(), "/master/unreserve", agent, &disk);

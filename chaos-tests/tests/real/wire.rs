@@ -1,7 +1,7 @@
-//! Protobuf by the wire table alone: a writer and a strict reader that know nothing of Shoal's code.
+//! A protobuf encoder and a strict decoder that use only the wire table, and none of Shoal's code.
 //!
 //! The table, `real/scheduler.wire`, lists the messages of Mesos' scheduler API with names, numbers
-//! and types. Messages are JSON values here, bytes in them hexadecimal texts.
+//! and types. Messages are JSON values here, and bytes are hexadecimal strings.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 /// Bytes of the longest varint.
 const VARINT: usize = 10;
 
-/// How often a field may stand.
+/// How often a field may occur.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Label {
     Optional,
@@ -26,7 +26,7 @@ struct Field {
     label: Label,
 }
 
-/// What the table says.
+/// The parsed wire table.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     messages: BTreeMap<String, Vec<Field>>,
@@ -34,7 +34,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Of the scheduler API.
+    /// The table of the scheduler API.
     pub fn scheduler() -> Table {
         let mut table = Table::default();
         for line in include_str!("../../real/scheduler.wire").lines() {
@@ -103,10 +103,9 @@ impl Table {
         bytes.extend(payload);
     }
 
-    /// The message in these bytes, if every one of them is as the table says.
+    /// Decodes a message, which must match the table exactly.
     ///
-    /// # Errors
-    /// The first thing that is not.
+    /// The first mismatch.
     pub fn decode(&self, message: &str, bytes: &[u8]) -> Result<Value, String> {
         let fields = self.fields(message)?;
         let mut found = Map::new();
@@ -235,7 +234,7 @@ fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], String> {
     Ok(taken)
 }
 
-/// A number in the fewest bytes.
+/// Reads a varint, which must have its shortest encoding.
 fn take_varint(rest: &mut &[u8]) -> Result<u64, String> {
     let mut number = 0_u128;
     for at in 0..VARINT {

@@ -1,8 +1,8 @@
-//! The rules of the source, as tests: each walks the repository and lists every place that breaks it.
+//! Source rules as tests. Each walks the repository, and lists every violation.
 //!
-//! What lives here are rules that the compiler, rustfmt, clippy and cargo-deny cannot state: lengths,
-//! names, words, layering, purity of dependency trees, links in the documents. What deliberately does
-//! not: anything about behaviour.
+//! They cover what the compiler, rustfmt, clippy and cargo-deny cannot check: lengths, names,
+//! words, layering, the purity of dependency trees, and links in documents. They do not test
+//! behaviour.
 
 mod layout;
 mod limits;
@@ -19,11 +19,11 @@ use std::process::Command;
 const FILE_LINES: usize = 800;
 /// Lines of a function, its signature included.
 const FUNCTION_LINES: usize = 70;
-/// What has no home has no name yet.
+/// Module names that are too generic to be allowed.
 const DRAWERS: [&str; 9] = [
     "util", "utils", "common", "helper", "helpers", "misc", "shared", "stuff", "lib2",
 ];
-/// Folders that hold what was built or run, never source.
+/// Directories of build and run output, which contain no source.
 const NOT_SOURCE: [&str; 6] = ["target", ".git", ".shoal", ".venv", "__pycache__", "vendor"];
 
 /// A word that must not occur, where, and why.
@@ -128,7 +128,7 @@ const fn banned(word: &'static str, place: Place, why: &'static str) -> Banned {
     Banned { word, place, why }
 }
 
-/// Places where a banned word is right, each with its reason.
+/// The places where a banned word is allowed, each with its reason.
 const EXEMPT: [(&str, &str, &str); 2] = [
     (
         "chaos-tests/tests/source_rules/main.rs",
@@ -211,7 +211,7 @@ fn texts(wanted: &[&str]) -> Vec<(PathBuf, String)> {
         .collect()
 }
 
-/// This file, which must spell what it looks for.
+/// Whether a path is this file, which must contain the banned words.
 fn spells_the_words(path: &Path) -> bool {
     path == Path::new("chaos-tests/tests/source_rules/main.rs")
 }
@@ -443,7 +443,7 @@ fn is_shell(line: &str) -> bool {
     line.ends_with("bash") || line.ends_with("/sh")
 }
 
-/// Every crate of the workspace: its folder, its name and its manifest.
+/// Every crate of the workspace: its directory, its name and its manifest.
 fn crates() -> Vec<(PathBuf, String, String)> {
     let mut found = Vec::new();
     for (path, text) in texts(&["toml"]) {
@@ -518,7 +518,7 @@ fn dependencies_are_named_in_one_place() {
     none("versions and features stand in the root manifest", own);
 }
 
-/// A product has no injected bug: only the simulator takes the feature that lets one be made.
+/// Only the simulator enables the feature for injected bugs, so the product contains none.
 #[test]
 fn only_the_simulator_injects_bugs() {
     let mut planted = Vec::new();
@@ -601,7 +601,7 @@ fn pure_crates_are_pure_by_their_lints() {
         if !is_pure(&folder) {
             continue;
         }
-        // clippy takes the first file on the way up from the crate's own folder.
+        // clippy uses the nearest file at or above the crate's directory.
         let config = folder
             .ancestors()
             .map(|up| root.join(up).join("clippy.toml"))
@@ -628,7 +628,7 @@ fn pure_crates_are_pure_by_their_lints() {
     );
 }
 
-/// The targets of a document's links with their lines; what is in code is no link.
+/// The targets of a document's links, with their line numbers. Code is skipped.
 fn links(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut fenced = false;
