@@ -1,4 +1,4 @@
-//! Source: design section 5: "Nothing is acknowledged to anyone before it is committed and on disk".
+//! Source: ours. Nothing is acknowledged before it is committed and on disk.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Source: design section 5: a retry goes "under the same request id, which apply de-duplicates".
+//! Source: ours. A retry has the same request id, so the ledger applies the request once.
 
 use std::collections::BTreeMap;
 

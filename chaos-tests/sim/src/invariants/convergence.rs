@@ -1,5 +1,5 @@
-//! Source: design section 4: "The only loops are retry-until-acknowledged and reconcile-until-equal"
-//! (style, rule 8): once faults stop, both must end.
+//! Source: ours. Every loop retries until it is acknowledged, or reconciles until both sides are
+//! equal. Once faults stop, both kinds must end.
 
 use super::{Fact, Invariant};
 

@@ -1,5 +1,5 @@
-//! Source: design section 5: "All replicas at one index have one hash." It also detects entries
-//! that were applied and then lost, because other entries replace them.
+//! Source: ARCHITECTURE.md: replicas at the same index have the same hash. This also detects
+//! entries that were applied and then lost, because other entries replace them.
 
 use std::collections::BTreeMap;
 

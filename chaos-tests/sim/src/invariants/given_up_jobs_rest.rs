@@ -1,5 +1,5 @@
-//! Source: docs/how-to/edge.md: a change, disabling or removal of a job takes effect on an agent
-//! once the agent is reachable. A run in progress may finish, but no other run starts.
+//! Source: docs/reference/sites.md: a change, disabling or removal of a job takes effect on an
+//! agent once the agent is reachable. A run in progress may finish, but no other run starts.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! Source: docs/how-to/edge.md: the outcome of each scheduled time that an agent claimed is in the
-//! history once, as soon as the agent has reported it. So the ledger's history merges those of all
-//! agents. It has no duplicate and no invented run, and eventually has every run.
+//! Source: docs/reference/sites.md: the outcome of each scheduled time that an agent claimed is in
+//! the history once, as soon as the agent has reported it. So the ledger's history merges those of
+//! all agents. It has no duplicate and no invented run, and eventually has every run.
 
 use std::collections::{BTreeMap, BTreeSet};
 

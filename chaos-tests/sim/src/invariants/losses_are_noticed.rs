@@ -1,5 +1,5 @@
-//! Source: design sections 3 and 5: gossip detects a dead machine within seconds, and its lease
-//! expires a few seconds later. This is checked after the faults, when nothing else delays it.
+//! Source: ours. Gossip detects a dead machine within seconds, and its lease expires a few seconds
+//! later. This is checked after the faults, when nothing else delays it.
 
 use super::{Fact, Invariant};
 

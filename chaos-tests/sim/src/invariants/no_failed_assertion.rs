@@ -1,4 +1,4 @@
-//! Source: house style: a bug asserts and crashes. A state that only a bug can cause fails the run.
+//! Source: ours. A bug asserts and crashes. A state that only a bug can cause fails the run.
 
 use super::{Fact, Invariant};
 

@@ -1,6 +1,6 @@
-//! Source: design section 5: resources stay allocated until the agent confirms the end of their
-//! task, so the running processes of an agent fit into its resources. Revocable resources are
-//! counted separately, and also must not exceed the total.
+//! Source: ours. Resources stay allocated until the agent confirms the end of their task, so the
+//! running processes of an agent fit into its resources. Revocable resources are counted
+//! separately, and also must not exceed the total.
 
 use shoal_api::{Resources, Terms};
 

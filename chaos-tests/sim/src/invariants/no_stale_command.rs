@@ -1,6 +1,5 @@
-//! Source: design section 5, rule 1: "Only the master named in the committed `SessionOpened` commands
-//! that agent", and "the agent persists the highest [fence] with the command's own checkpoint and
-//! refuses less."
+//! Source: ours. Only the master named in the committed `SessionOpened` commands an agent. The
+//! agent persists the highest fence with the command's own checkpoint, and refuses lower ones.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Source: issue and design section 5: launching is idempotent, "a lost message costs a retry,
-//! never a task". A task (framework, id, launch index) is started once, on either side of a
-//! partition, and no task id of a framework runs in two places at once. An agent restarts a task
-//! that asks for it, but never while it still runs.
+//! Source: ours. Launching is idempotent: a lost message costs a retry, never a task. A task
+//! (framework, id, launch index) is started once, on either side of a partition, and no task id of
+//! a framework runs in two places at once. An agent restarts a task that asks for it, but never
+//! while it still runs.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Source: docs/how-to/edge.md: an agent schedules local jobs by its own clock, or by the clocks of
-//! other members while it distrusts its own.
+//! Source: docs/reference/sites.md: an agent schedules local jobs by its own clock, or by the
+//! clocks of other members while it distrusts its own.
 
 use super::{Fact, Invariant};
 

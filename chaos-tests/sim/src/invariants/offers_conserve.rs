@@ -1,5 +1,5 @@
-//! Source: design section 5: "per agent, free + offered + allocated + delegated = total, never
-//! negative". This is recomputed from the rows, in addition to the ledger's own check.
+//! Source: ours. On each agent, free + offered + allocated + delegated = total, and none is
+//! negative. This is recomputed from the rows, in addition to the ledger's own check.
 
 use super::{Fact, Invariant};
 

@@ -1,5 +1,5 @@
-//! Source: design section 5: "a resource unit is in at most one live offer". A used offer never
-//! returns under any leader, because its units could then be in two offers.
+//! Source: ours. A resource unit is in at most one live offer. A used offer never returns under any
+//! leader, because its units could then be in two offers.
 
 use std::collections::BTreeSet;
 

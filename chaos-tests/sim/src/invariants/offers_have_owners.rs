@@ -1,5 +1,5 @@
-//! Source: design section 5 and the ledger's own list: every offer is from a connected agent to a
-//! connected framework. This is checked at every index, while the ledger's own check runs rarely.
+//! Source: the ledger's own invariants: every offer is from a connected agent to a connected
+//! framework. This is checked at every index, while the ledger's own check runs rarely.
 
 use super::{Fact, Invariant};
 

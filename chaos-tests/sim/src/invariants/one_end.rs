@@ -1,5 +1,5 @@
-//! Source: design section 5: "a task has exactly one terminal state". Neither the ledger nor a
-//! reliable update to a framework (one that needs an acknowledgement) ever shows a second one.
+//! Source: ours. A task has exactly one terminal state. Neither the ledger nor a reliable update to
+//! a framework (one that needs an acknowledgement) ever shows a second one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

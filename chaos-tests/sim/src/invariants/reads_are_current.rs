@@ -1,4 +1,4 @@
-//! Source: design section 6: listings are answered after a ReadIndex, never from a leader's lease.
+//! Source: ours. Listings are answered after a ReadIndex, never from a leader's lease.
 
 use super::{Fact, Invariant};
 

@@ -1,6 +1,6 @@
-//! Source: facts 5.1: a reconciliation returns the latest state. It is answered from a ledger that
-//! is known to be current, so a task that existed at the request and still exists is never reported
-//! as gone.
+//! Source: Mesos: a reconciliation returns the latest state. It is answered from a ledger that is
+//! known to be current, so a task that existed at the request and still exists is never reported as
+//! gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

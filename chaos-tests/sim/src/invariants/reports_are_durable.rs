@@ -1,5 +1,5 @@
-//! Source: design section 8: an agent persists each update before it sends it. Otherwise its
-//! reports before and after a crash could differ.
+//! Source: ours. An agent persists each update before it sends it. Otherwise its reports before and
+//! after a crash could differ.
 
 use super::{Fact, Invariant};
 

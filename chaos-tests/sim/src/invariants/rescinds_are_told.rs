@@ -1,5 +1,5 @@
-//! Source: facts 3.4 and design section 4: a framework is notified when its offer is rescinded. The
-//! master that holds the stream sends that before any later event.
+//! Source: Mesos: a framework is notified when its offer is rescinded. The master that holds the
+//! stream sends that before any later event.
 
 use super::{Fact, Invariant};
 

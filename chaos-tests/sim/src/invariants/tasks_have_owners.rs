@@ -1,5 +1,5 @@
-//! Source: design section 5: a removed framework's tasks are killed. They stay in the ledger until
-//! their agent confirms their end. No other task lacks a framework.
+//! Source: ours. A removed framework's tasks are killed. They stay in the ledger until their agent
+//! confirms their end. No other task lacks a framework.
 
 use shoal_offers::Standing;
 

@@ -1,6 +1,5 @@
-//! Source: design section 4: `TaskStatus` goes into the ledger "(now durable: agent may forget)",
-//! not before. Together with convergence, this means that updates are resent until they are
-//! acknowledged.
+//! Source: ours. An agent may forget a `TaskStatus` only once it is durable in the ledger. Together
+//! with convergence, this means that updates are resent until they are acknowledged.
 
 use super::{Fact, Invariant};
 
