@@ -1,5 +1,5 @@
-//! A bound on what stands between the files of an archive: long names and the like are read into memory whole, and
-//! whoever wrote them may have packed zeroes without end.
+//! Limits the metadata between the files of an archive. Long names and similar headers are read
+//! into memory whole, and an untrusted archive can make them arbitrarily large.
 
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -7,19 +7,19 @@ use std::rc::Rc;
 
 use crate::limits;
 
-/// Reads an archive.
+/// A reader of an archive that limits the bytes outside file contents.
 #[derive(Debug)]
 pub struct Gate<R> {
     inner: R,
     left: Rc<Cell<u64>>,
 }
 
-/// How much may be read at the moment.
+/// Switches the limit of a [`Gate`] on and off.
 #[derive(Debug)]
 pub struct Keeper(Rc<Cell<u64>>);
 
 impl<R: Read> Gate<R> {
-    /// One, and who opens and shuts it.
+    /// Wraps a reader, and returns the handle that controls its limit.
     pub fn new(inner: R) -> (Gate<R>, Keeper) {
         let left = Rc::new(Cell::new(limits::HEADER_BYTES));
         let keeper = Keeper(Rc::clone(&left));
@@ -28,12 +28,12 @@ impl<R: Read> Gate<R> {
 }
 
 impl Keeper {
-    /// What follows is the content of a file.
+    /// Lifts the limit, because the content of a file follows.
     pub fn open(&self) {
         self.0.set(u64::MAX);
     }
 
-    /// What follows is what stands before the next one; all of the last has been read.
+    /// Restores the limit for the next headers. The previous file must have been read completely.
     pub fn shut(&self) {
         self.0.set(limits::HEADER_BYTES);
     }
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn a_name_without_end_is_refused() {
-        // What tells of a long name says that it has 4 GiB.
+        // The header of a long name claims a size of 4 GiB.
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::GNULongName);
         header.set_size(1 << 32);
