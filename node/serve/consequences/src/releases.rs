@@ -10,8 +10,9 @@ use shoal_workload::model::{Restart, Service};
 
 /// The version that a rollback without a number restores: the last different release that was healthy.
 ///
-/// A definition in Marathon's format goes back to the last version that did not fail. After an automatic rollback, the
-/// result is the running release, so that `apply --wait || rollback` does not go back twice.
+/// A definition in Marathon's format rolls back to the last version that did not fail. After an
+/// automatic rollback, the result is the running release, so that `apply --wait || rollback` does
+/// not roll back twice.
 pub fn rollback_target<'a>(view: &'a View, id: &ServiceId) -> Option<Revision<'a>> {
     let services = &view.state.services;
     let mut history = services.history(id, view.time);

@@ -1,7 +1,8 @@
-//! Whether a caller sees what a name of the ledger stands for: a framework, a task, a run, an event.
+//! Decides whether a caller may see an object of the ledger: a framework, a task, a run or an
+//! event.
 //!
-//! What is not there any more, so that nobody knows whose it was, is seen only by callers that see
-//! everything.
+//! If an object no longer exists, its owner is unknown, so only callers that see everything may see
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -20,12 +21,12 @@ use shoal_master::{EventKind, OfServices, State};
 pub struct Seen<'a> {
     state: &'a State,
     sight: &'a Sight,
-    /// Tasks that ended, the newest of each name; looked at only if a task has no row any more.
+    /// The newest ended task of each name. It is built only when a task has no row.
     ended: OnceLock<BTreeMap<(&'a FrameworkId, &'a str), &'a Assignment>>,
 }
 
 impl<'a> Seen<'a> {
-    /// Of this state.
+    /// Combines a state with a caller's visibility filter.
     pub fn new(state: &'a State, sight: &'a Sight) -> Seen<'a> {
         Seen {
             state,
@@ -34,7 +35,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// Whether it sees a framework, a removed one, too.
+    /// Whether it sees a framework, which may have been removed.
     pub fn framework(&self, id: &FrameworkId) -> bool {
         if !self.sight.is_limited() {
             return true;
@@ -64,7 +65,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// Whether it sees a task that is at hand.
+    /// Whether it sees the task of this assignment.
     pub fn assigned(&self, task: &Assignment) -> bool {
         self.sight.sees(List::ViewFrameworks, &task.framework_user) && self.sight.task(task)
     }
@@ -117,7 +118,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// Whether it is told an event.
+    /// Whether it may receive an event.
     pub fn event(&self, what: &EventKind) -> bool {
         if !self.sight.is_limited() {
             return true;
@@ -138,7 +139,7 @@ impl<'a> Seen<'a> {
         }
     }
 
-    /// What is known of a task, the newest of that name.
+    /// The assignment of the newest task with this name.
     pub fn assignment(&self, framework: &FrameworkId, task: &str) -> Option<&'a Assignment> {
         let offers = &self.state.offers;
         let id = TaskId::new(task).ok()?;
