@@ -528,7 +528,7 @@ pub fn show(at: Timestamp, zone_name: &str) -> String {
     shown.unwrap_or_else(|| at.to_string())
 }
 
-/// Formats a time in UTC, as `01/31/26 13:05:09`. Source: Chronos, facts 2.
+/// Formats a time in UTC, as `01/31/26 13:05:09`. Source: Chronos.
 pub fn show_short(at: Timestamp) -> String {
     let shown = zoned(at, &TimeZone::UTC).map(|at| at.strftime("%m/%d/%y %H:%M:%S").to_string());
     shown.unwrap_or_else(|| at.to_string())

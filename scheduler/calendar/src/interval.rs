@@ -1,4 +1,4 @@
-//! Repeating intervals of ISO 8601: `R3/2026-01-01T00:00:00Z/P1D`. Source: 4.
+//! Repeating intervals of ISO 8601: `R3/2026-01-01T00:00:00Z/P1D`. Source: Chronos.
 
 use std::fmt::Write as _;
 use std::sync::Arc;

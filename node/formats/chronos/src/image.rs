@@ -1,4 +1,4 @@
-//! The image of a job: its `container`. Source: 3.
+//! The image of a job: its `container`. Source: Chronos.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Parses job definitions. Scalars of a wrong type are coerced as Jackson does. Source: 1 and 3.
+//! Parses job definitions. Scalars of a wrong type are coerced as Jackson does. Source: Chronos.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -155,7 +155,7 @@ pub fn read(given: &Map<String, Value>, dialect: Dialect, now: Timestamp) -> Res
         retry_wait: retry_wait(given)?,
         lateness,
         catch_up: one_of(given, "catchUp", &CATCH_UPS)?.unwrap_or(match lateness {
-            // Source: 4.1, each version's rule.
+            // Source: Chronos, each version's rule.
             Some(_) => CatchUp::All,
             None => CatchUp::Last,
         }),
@@ -214,7 +214,7 @@ fn lateness(given: &Map<String, Value>, dialect: Dialect) -> Result<Option<Durat
     })
 }
 
-/// Version 3 rejects spaces, `#` and non-ASCII letters. Source: 1.13.
+/// Version 3 rejects spaces, `#` and non-ASCII letters. Source: Chronos.
 fn name(given: &Map<String, Value>, dialect: Dialect) -> Result<JobName, String> {
     let name = JobName::new(&text(given, "name"));
     if dialect == Dialect::Two {
@@ -333,7 +333,7 @@ fn duration(given: &Map<String, Value>, key: &str) -> Result<Option<Duration>, S
     }
 }
 
-/// The backoff between retries. Chronos has a constant delay. Source: 5, `failure_retry`.
+/// The backoff between retries. Chronos has a constant delay. Source: Chronos, `failure_retry`.
 fn retry_wait(given: &Map<String, Value>) -> Result<Backoff, String> {
     let first = duration(given, "retryWait")?.unwrap_or(Duration::from_secs(60));
     let factor = number(given, "retryFactor", 1.0).clamp(1.0, 100.0);
@@ -345,7 +345,7 @@ fn retry_wait(given: &Map<String, Value>) -> Result<Backoff, String> {
     })
 }
 
-/// The counters that a client sends back, for example to restore a listed job. Source: 1.5.
+/// The counters that a client sends back, for example to restore a listed job. Source: Chronos.
 fn past(given: &Map<String, Value>) -> Past {
     let count = |key| number(given, key, 0.0) as u32;
     let time = |key| text(given, key).parse().ok();
@@ -365,7 +365,8 @@ fn refuse_unsupported(given: &Map<String, Value>) -> Result<(), String> {
     Ok(())
 }
 
-/// The fields decide whether a job is scheduled or dependent, regardless of the route. Source: 1.6.
+/// The fields decide whether a job is scheduled or dependent, regardless of the route. Source:
+/// Chronos.
 fn trigger(given: &Map<String, Value>, now: Timestamp) -> Result<Trigger, String> {
     let parents = list(given, "parents").iter().map(as_text);
     let parents = parents.map(|parent| JobName::new(&parent));
@@ -468,8 +469,8 @@ fn task(
     })
 }
 
-/// Chronos lists downloads under both `uris` and `fetch`, but accepts only one of them. Source: 2.
-/// Shoal accepts both if they agree, so that a listed job can be written back.
+/// Chronos lists downloads under both `uris` and `fetch`, but accepts only one of them. Source:
+/// Chronos. Shoal accepts both if they agree, so that a listed job can be written back.
 fn uris(given: &Map<String, Value>, name: &JobName, dialect: Dialect) -> Result<Vec<Uri>, String> {
     let (old, new) = (list(given, "uris"), list(given, "fetch"));
     if old.len() > URIS {
@@ -513,7 +514,7 @@ fn kept_uris(given: &Map<String, Value>) -> Vec<Arc<str>> {
     .collect()
 }
 
-/// Source: 3. Chronos drops unknown operators; Shoal rejects them.
+/// Chronos drops unknown operators; Shoal rejects them.
 fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
     let list = list(given, "constraints").iter();
     let read = list.map(|value| {
@@ -541,7 +542,7 @@ fn constraints(given: &Map<String, Value>) -> Result<Vec<Constraint>, String> {
     read.collect()
 }
 
-/// The stored fields, with the client's values or their defaults. Source: 3.
+/// The stored fields, with the client's values or their defaults. Source: Chronos.
 pub(crate) fn kept(given: &Map<String, Value>, dialect: Dialect) -> Value {
     let mut kept = Map::new();
     for key in [

@@ -1,5 +1,5 @@
-//! The keys and types of a job, for checking the files that people write. The HTTP routes do not use it: like Chronos,
-//! they replace what they cannot read with a default. Source: 3.
+//! The keys and types of a job, for checking the files that people write. The HTTP routes do not
+//! use it: like Chronos, they replace what they cannot read with a default. Source: Chronos.
 
 use shoal_document::{Schema, Type};
 

@@ -1,4 +1,4 @@
-//! Renders jobs for Chronos clients. Source: 2 and 3.
+//! Renders jobs for Chronos clients. Source: Chronos.
 
 use std::fmt::Write as _;
 
@@ -65,7 +65,8 @@ pub fn stored_schedule(schedule: &Schedule) -> Value {
     })
 }
 
-/// A job in the list of all jobs, which has its downloads under both `uris` and `fetch`. Source: 2.
+/// A job in the list of all jobs, which has its downloads under both `uris` and `fetch`. Source:
+/// Chronos.
 pub fn listed(name: &JobName, row: &JobRow) -> Value {
     let mut job = job(name, row);
     let all = |key: &str| job[key].as_array().cloned().unwrap_or_default();
@@ -140,7 +141,7 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// The recorded runs that ended after the job's definition was last written. Source: 1.5.
+/// The recorded runs that ended after the job's definition was last written. Source: Chronos.
 fn ended<'a>(jobs: &'a Jobs, row: &'a JobRow) -> impl Iterator<Item = (JobRunId, &'a EndedRow)> {
     let all = jobs.ended_of(row.number);
     all.filter(|(_, run)| run.ended >= row.written)

@@ -1,5 +1,5 @@
 //! Parses and validates app definitions, and adds Marathon's defaults. The JSON is stored beside
-//! the spec that the scheduler uses. Source: 8.
+//! the spec that the scheduler uses. Source: Marathon.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::problem::{Detail, Problem};
 use crate::secrets::demand;
 use crate::volumes::mounts;
 
-/// The names that an app cannot have, because they are routes below an app. Source: 1.2.
+/// The names that an app cannot have, because they are routes below an app. Source: Marathon.
 const RESERVED: [&str; 3] = ["restart", "tasks", "versions"];
 /// The name, the default and the minimum of each task resource.
 pub(crate) const TASK: [(&str, f64, f64); 4] = [
@@ -86,7 +86,7 @@ pub fn stored(spec: &ServiceSpec) -> Map<String, Value> {
 /// Resolves a path that may be relative to a group.
 ///
 /// # Errors
-/// Marathon's message for an invalid path. Source: 1.2.
+/// Marathon's message for an invalid path.
 pub fn resolve(base: &str, id: &str) -> Result<ServiceId, String> {
     const SEGMENT: &str = r"^(([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])\.)*([a-z0-9]|[a-z0-9][a-z0-9\-]*[a-z0-9])|(\.|\.\.)$";
     let path = absolute(base, id);
@@ -429,7 +429,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses `constraints`. Source: 9.
+    /// Parses `constraints`. Source: Marathon.
     fn constraints(&mut self) -> Vec<Constraint> {
         let mut read = Vec::new();
         let list = self.fields.list("constraints", self.mistakes);
@@ -522,7 +522,7 @@ impl Reader<'_> {
     }
 
     /// Parses the launch backoff. `names` are the keys of the initial and the maximum delay.
-    /// Source: 10.4.
+    /// Source: Marathon.
     pub(crate) fn backoff(&mut self, names: [&str; 2]) -> Backoff {
         let mut of = |name, default| {
             let given = self.fields.seconds(name, self.mistakes);
@@ -545,7 +545,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses `unreachableStrategy`. Source: 10.5.
+    /// Parses `unreachableStrategy`. Source: Marathon.
     pub(crate) fn unreachable(&mut self) -> Unreachable {
         if self.fields.get("unreachableStrategy") == Some(&json!("disabled")) {
             self.put("unreachableStrategy", json!("disabled"));

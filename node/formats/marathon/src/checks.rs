@@ -1,4 +1,4 @@
-//! Health and readiness checks of apps. Source: 10.
+//! Health and readiness checks of apps. Source: Marathon.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses the health checks. An instance is healthy if all of them pass. Source: 10.1.
+    /// Parses the health checks. An instance is healthy if all of them pass. Source: Marathon.
     pub(crate) fn health(&mut self, ports: usize) -> Vec<ServiceHealth> {
         let given = self.fields.objects("healthChecks", self.mistakes);
         if given.len() > CHECKS {
@@ -71,7 +71,7 @@ impl Reader<'_> {
         self.check_port(&probe, ports, path);
         let mut pace = self.pace(fields, (15, 60, 20));
         if !protocol.starts_with("MESOS_") && fields.get("delaySeconds").is_none() {
-            // The first check runs soon after the start. Source: 10.2.
+            // The first check runs soon after the start. Source: Marathon.
             pace.delay = pace.interval.min(Duration::from_secs(5));
         }
         let grace = fields.seconds("gracePeriodSeconds", self.mistakes);
@@ -215,7 +215,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses the readiness check. Source: 10.3.
+    /// Parses the readiness check. Source: Marathon.
     pub(crate) fn readiness(&mut self, ports: &[ServicePort]) -> Option<Readiness> {
         let checks = self.fields.objects("readinessChecks", self.mistakes);
         if checks.len() > 1 {

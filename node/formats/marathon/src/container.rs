@@ -1,4 +1,5 @@
-//! Parses one container of a pod, with the settings that it inherits from the pod. Source: 5.
+//! Parses one container of a pod, with the settings that it inherits from the pod. Source:
+//! Marathon.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -1,5 +1,5 @@
-//! Parses the endpoints of a pod's containers, on host ports or in the pod's own networks.
-//! Source: 5.
+//! Parses the endpoints of a pod's containers, on host ports or in the pod's own networks. Source:
+//! Marathon.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Parses groups: trees of apps and pods that are written together. Source: 4. Pods in a group
-//! update are an extension.
+//! Parses groups: trees of apps and pods that are written together. Source: Marathon. Pods in a
+//! group update are an extension.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

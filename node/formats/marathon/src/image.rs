@@ -1,4 +1,4 @@
-//! Parses the image and the command of an app. Source: 8, and Mesos for how they combine.
+//! Parses the image and the command of an app. Source: Marathon, and Mesos for how they combine.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! The plain-text list of an app's task addresses, for scripts. Until 1.9, Marathon sends it to
-//! clients that accept only plain text. Source: 2.
+//! clients that accept only plain text. Source: Marathon.
 
 use shoal_api::{HostPort, ServiceId, TaskState};
 use shoal_builtin::Services;

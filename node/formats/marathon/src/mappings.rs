@@ -1,4 +1,4 @@
-//! Parses the port mappings of apps in container networks. Source: 8.
+//! Parses the port mappings of apps in container networks. Source: Marathon.
 
 use std::sync::Arc;
 

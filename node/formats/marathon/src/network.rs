@@ -1,4 +1,4 @@
-//! Parses the networks of an app or a pod. Source: 5, 8, and Marathon's error messages.
+//! Parses the networks of an app or a pod. Source: Marathon's API and its error messages.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Renders the free resources of agents as Marathon's unused offers. Source: 7.
+//! Renders the free resources of agents as Marathon's unused offers. Source: Marathon.
 
 use serde_json::{Value, json};
 use shoal_api::resource::Value as Quantity;

@@ -1,4 +1,5 @@
-//! The `persistent` object of a volume: its size, and the disk that it is created on. Source: 8.
+//! The `persistent` object of a volume: its size, and the disk that it is created on. Source:
+//! Marathon.
 
 use std::sync::Arc;
 

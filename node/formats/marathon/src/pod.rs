@@ -1,5 +1,5 @@
 //! Parses pods: services whose instances are several containers that launch together on one agent.
-//! Source: 5.
+//! Source: Marathon.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -303,7 +303,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Parses the placement. Its constraints are objects, where an app has lists. Source: 9.
+    /// Parses the placement. Its constraints are objects, where an app has lists. Source: Marathon.
     fn placement(&mut self, role: &Role, kept: &[Persistent]) -> (Vec<Constraint>, Accepts) {
         let mut read = Vec::new();
         for (object, path) in self.fields.objects("constraints", self.mistakes) {

@@ -15,7 +15,7 @@ pub struct Detail {
     pub error: String,
 }
 
-/// Why a document is refused. Source: 1.1.
+/// Why a document is refused. Source: Marathon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Problem {
     /// The body is not JSON.

@@ -1,4 +1,5 @@
-//! Secrets of apps and pods: each source names a cluster secret or a file in `secrets_dir`. Source: 5 and 8.
+//! Secrets of apps and pods: each source names a cluster secret or a file in `secrets_dir`. Source:
+//! Marathon.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Label selectors: `env==prod, tier in (a, b), canary`. Source: 2.
+//! Label selectors: `env==prod, tier in (a, b), canary`. Source: Marathon.
 
 use serde_json::{Map, Value};
 

@@ -1,5 +1,5 @@
 //! Renders services for Marathon clients. It writes only keys that marathon-python knows, because
-//! that client fails on any other. Source: 0, 2, 3, 4, 6 and 7.
+//! that client fails on any other. Source: Marathon.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -156,7 +156,7 @@ fn last_failure(id: &ServiceId, failure: &Failure) -> Value {
     })
 }
 
-/// Which of an app's newest instances have been ready. Source: 10.3.
+/// Which of an app's newest instances have been ready. Source: Marathon.
 fn readiness(services: &Services, id: &ServiceId, row: &ServiceRow) -> Vec<Value> {
     if row.goal.spec.readiness.is_none() {
         return Vec::new();
@@ -231,7 +231,7 @@ pub fn task(
     task
 }
 
-/// The persistent volumes of a task, with their ids on its agent. Source: 3.
+/// The persistent volumes of a task, with their ids on its agent. Source: Marathon.
 pub(crate) fn local_volumes(
     services: &Services,
     (id, row): (&ServiceId, &ServiceRow),
@@ -276,7 +276,7 @@ fn health(row: Option<&HealthRow>) -> Value {
     result
 }
 
-/// The result of a check. A value that is not known yet is omitted. Source: 3.
+/// The result of a check. A value that is not known yet is omitted. Source: Marathon.
 fn check_result(found: Found) -> Value {
     match found {
         Found::Command(Some(code)) => json!({ "command": { "exitCode": code } }),

@@ -1,5 +1,5 @@
 //! Renders pods for Marathon clients: definitions, and the status of instances and containers.
-//! Source: 5.
+//! Source: Marathon.
 
 use serde_json::{Map, Value, json};
 use shoal_api::extension::Extension;
@@ -239,7 +239,7 @@ fn endpoint(
     Some(shown)
 }
 
-/// All four resources, including those that are 0. Source: 5.
+/// All four resources, including those that are 0. Source: Marathon.
 fn amounts(resources: &Resources) -> Value {
     let amounts = TASK.iter().map(|(name, _, _)| {
         let amount = resources.scalar(name).as_f64();

@@ -1,5 +1,5 @@
 //! Apps that never have a second instance: those with the label `MARATHON_SINGLE_INSTANCE_APP`.
-//! Source: 8.
+//! Source: Marathon.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Renders groups for Marathon clients: trees of apps and pods. Source: 0 and 4.
+//! Renders groups for Marathon clients: trees of apps and pods. Source: Marathon.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Parses the host volumes, the persistent volumes and the role of an app or a pod. Source: 8.
+//! Parses the host volumes, the persistent volumes and the role of an app or a pod. Source:
+//! Marathon.
 
 use std::sync::Arc;
 use std::time::Duration;

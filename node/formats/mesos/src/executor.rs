@@ -1,6 +1,6 @@
 //! An agent's executor API: the calls of executors, and the events for them.
 //!
-//! Source: facts 14. The agent authenticates an executor and decides what its calls may do.
+//! Source: Mesos. The agent authenticates an executor and decides what its calls may do.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Translates the *terms* of resources: reservations (legacy and stacked), disks and volumes, and
 //! the shared and revocable flags.
 //!
-//! Source: facts 8.4 to 8.10. The messages are Mesos' where it has them.
+//! Source: Mesos, including the messages where it has them.
 
 use std::sync::Arc;
 

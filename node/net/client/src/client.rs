@@ -641,7 +641,7 @@ fn describe(answer: &Answer, problem: Option<Problem>) -> Failure {
         ),
         None => {
             if let Some(told) = of_marathon(&answer.body) {
-                // Source: Chronos, facts 1: it puts this prefix on every validation error.
+                // Source: Chronos: it puts this prefix on every validation error.
                 let plain =
                     told.strip_prefix("java.lang.IllegalArgumentException: requirement failed: ");
                 let told = plain.map_or_else(|| told.clone(), str::to_owned);

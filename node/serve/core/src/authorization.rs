@@ -1,7 +1,7 @@
 //! Authorizes operations on resources, and the users that tasks run as, before a call reaches the
 //! ledger.
 //!
-//! Source: facts 3.16. A framework is authorized under the principal that it subscribed with.
+//! Source: Mesos. A framework is authorized under the principal that it subscribed with.
 
 use std::sync::Arc;
 

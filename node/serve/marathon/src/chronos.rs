@@ -1,7 +1,7 @@
 //! The Chronos API, `/v1/scheduler` and `/scheduler`, on every master.
 //!
-//! `shoal-chronos` defines the JSON format, and the ledger applies changes to jobs. Source: facts
-//! of Chronos.
+//! `shoal-chronos` defines the JSON format, and the ledger applies changes to jobs. Source:
+//! Chronos.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -125,7 +125,7 @@ impl Call<'_> {
         Ok(reply::json(StatusCode::OK, &document))
     }
 
-    /// Source: 1.3.
+    /// A refusal in Chronos' format.
     fn bad(&self, why: &str) -> Box<Reply> {
         Box::new(match self.dialect {
             Dialect::Two => reply::text(StatusCode::BAD_REQUEST, why),
@@ -204,7 +204,7 @@ impl Call<'_> {
                     let text = job[key].as_str().unwrap_or_default().to_lowercase();
                     part.as_ref().is_none_or(|part| text.contains(part))
                 };
-                // Source: 2. `any` only adds jobs that the other filters exclude.
+                // Source: Chronos. `any` only adds jobs that the other filters exclude.
                 let is_any = any.is_some() && (has("name", &any) || has("command", &any));
                 is_any || (has("name", &name) && has("command", &command))
             });
@@ -271,7 +271,7 @@ impl Call<'_> {
     }
 
     /// Writes a dependent job. One without parents is rejected, because it would run at once.
-    /// Source: 3.
+    /// Source: Chronos.
     async fn depend(&self) -> Outcome {
         let given: Value = serde_json::from_slice(self.body).unwrap_or_default();
         let parents = given["parents"].as_array();
@@ -347,7 +347,7 @@ impl Call<'_> {
 
     async fn succeed(&self, job: &str) -> Outcome {
         let made = self.change(job, JobsCommand::Succeed).await;
-        // Source: 2, an unknown job is no error here.
+        // As in Chronos, an unknown job is not an error here.
         let text = format!("marked job {job} as successful: {}", made.is_ok());
         Ok(reply::text(StatusCode::OK, text))
     }

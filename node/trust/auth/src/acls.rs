@@ -4,7 +4,7 @@
 //! caller and the object decides. If none matches, `permissive` decides. This module does not map
 //! requests to actions.
 //!
-//! Source: Mesos, authorization; facts 17.4 to 17.6.
+//! Source: Mesos, authorization.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -104,7 +104,7 @@ fn with_options(
     Ok(FrameworkUpdate { info, constraints })
 }
 
-/// Preserves the immutable fields of a framework that resubscribes. Source: facts 2.8.
+/// Preserves the immutable fields of a framework that resubscribes. Source: Mesos.
 pub fn preserve(before: &FrameworkInfo, info: &mut FrameworkInfo) {
     let old = v1::FrameworkInfo::decode(&*before.raw).unwrap_or_default();
     let mut raw = v1::FrameworkInfo::decode(&*info.raw).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Translates launches with a framework's executor: Mesos' `ExecutorInfo`, for one task or a group.
 //!
-//! Source: facts 3.21 to 3.23. The ledger does the checks that need its state: whether the executor
-//! runs, and as which user.
+//! Source: Mesos. The ledger does the checks that need its state: whether the executor runs, and as
+//! which user.
 
 use std::sync::Arc;
 

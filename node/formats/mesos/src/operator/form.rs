@@ -1,7 +1,7 @@
 //! Parses v0 form bodies: those for reservations and volumes, which become v1 calls, and that of
 //! `/teardown`.
 //!
-//! Source: facts 16.1. The messages are Mesos'.
+//! Source: Mesos, including the messages.
 
 use crate::codec::{Codec, check_list};
 use crate::proto::v1;

@@ -1,6 +1,6 @@
 //! Invalid resources, executors and groups, each with the full message that its framework gets.
 //!
-//! Source: facts 3.21 to 3.23 and section 8.
+//! Source: Mesos.
 
 use serde_json::{Value, json};
 use shoal_api::call::Launch;
@@ -23,7 +23,7 @@ fn resource(name: &str, changes: &Value) -> Value {
     changed(one, changes)
 }
 
-/// 8.1 to 8.3: scalars, ranges and sets.
+/// Scalars, ranges and sets.
 fn values() -> Vec<Case> {
     let scalar = |value: Value| resource("cpus", &json!({ "scalar": { "value": value } }));
     let ranges = |range: Value| {
@@ -73,7 +73,7 @@ fn values() -> Vec<Case> {
     ]
 }
 
-/// 8.6 and 8.7: reservations, in both forms.
+/// Reservations, in both forms.
 fn reservations() -> Vec<Case> {
     let stack = |stack: Value| resource("cpus", &json!({ "reservations": stack }));
     let on_a = |next: Value| stack(json!([{ "type": "STATIC", "role": "a" }, next]));
@@ -115,7 +115,7 @@ fn reservations() -> Vec<Case> {
     ]
 }
 
-/// 8.8 to 8.10: disks and volumes.
+/// Disks and volumes.
 fn disks() -> Vec<Case> {
     let disk = |disk: Value| resource("disk", &json!({ "disk": disk }));
     let place = json!({ "mode": "RW", "container_path": "d" });
@@ -312,7 +312,7 @@ fn each_group_that_makes_no_sense_is_told_so() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// 3.21 and 3.22: a task with an executor of its own.
+/// A task with an executor of its own.
 #[test]
 fn a_task_alone_has_a_custom_executor_and_shares_its_groups() {
     let with = |changes: &Value| json!({ "command": null, "executor": executor(changes) });

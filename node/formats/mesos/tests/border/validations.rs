@@ -1,5 +1,4 @@
-//! Each Mesos validation that a client can trigger here, by its number in the collected facts, with
-//! the exact status or message.
+//! Each Mesos validation that a client can trigger here, with the exact status or message.
 //!
 //! The transcripts of `scheduler/offers` cover the checks that need the ledger (offers, duplicates,
 //! available resources). The tests of real clusters cover those that need a connection.
@@ -25,7 +24,7 @@ fn volume(volume: &Value) -> Value {
     json!({ "container": { "type": "MESOS", "volumes": [volume] } })
 }
 
-/// 1.18 and the first half of 3.20: ids and times.
+/// Ids and times.
 fn ids_and_times() -> Vec<Case> {
     let id = |text: &str| json!({ "task_id": { "value": text } });
     let bad = "contains invalid characters";
@@ -68,7 +67,7 @@ fn ids_and_times() -> Vec<Case> {
     cases
 }
 
-/// 3.20, 8.2, 8.3 and 3.28: what a task may ask for.
+/// What a task may ask for.
 fn amounts() -> Vec<Case> {
     let uses = |list: Value| json!({ "resources": list });
     let ports = |begin: u64, end: u64| {
@@ -116,7 +115,7 @@ fn amounts() -> Vec<Case> {
     ]
 }
 
-/// 3.24: limits.
+/// Limits.
 fn limits() -> Vec<Case> {
     let limit = |name: &str, value: Value| json!({ "limits": { name: { "value": value } } });
     vec![
@@ -153,7 +152,7 @@ fn limits() -> Vec<Case> {
     ]
 }
 
-/// 3.25: containers and volumes.
+/// Containers and volumes.
 fn containers() -> Vec<Case> {
     let one = "Task's `ContainerInfo` is invalid: Invalid volume: Only one of them should be set: \
                'host_path', 'image' and 'source'";
@@ -217,7 +216,7 @@ fn containers() -> Vec<Case> {
     ]
 }
 
-/// 3.26: the environment of a command.
+/// The environment of a command.
 fn environment() -> Vec<Case> {
     let secret = json!({ "type": "VALUE", "value": { "data": "YQ==" } });
     let nul = json!({ "type": "VALUE", "value": { "data": "YQBi" } });
@@ -258,7 +257,7 @@ fn environment() -> Vec<Case> {
     ]
 }
 
-/// 3.27: health checks.
+/// Health checks.
 fn health_checks() -> Vec<Case> {
     let health = |check: Value| json!({ "health_check": check });
     vec![
@@ -308,7 +307,7 @@ fn health_checks() -> Vec<Case> {
     ]
 }
 
-/// 3.27: checks.
+/// Checks.
 fn checks() -> Vec<Case> {
     let plain = |check: Value| json!({ "check": check });
     vec![
@@ -380,7 +379,7 @@ fn each_task_that_makes_no_sense_is_told_so_in_the_words_of_mesos() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// 3.20 and 3.21: the first failure in Mesos' order is reported.
+/// The first failure in Mesos' order is reported.
 #[test]
 fn the_order_of_the_checks_is_that_of_mesos() {
     let mut task = json!({
@@ -426,7 +425,7 @@ fn status(head: &Head<'_>, body: &str) -> u16 {
     }
 }
 
-/// 1.5 to 1.8: of several faults, the first in Mesos' order is reported.
+/// Of several faults, the first in Mesos' order is reported.
 #[test]
 fn the_order_of_the_answers_is_that_of_mesos() {
     let nothing = Head {
@@ -462,7 +461,7 @@ fn the_order_of_the_answers_is_that_of_mesos() {
     }
 }
 
-/// 2.1: a subscription under another principal is rejected before a stream opens.
+/// A subscription under another principal is rejected before a stream opens.
 #[test]
 fn a_subscriber_is_who_it_proved_to_be() {
     let proved = Principal::new("p").expect("the word is well formed");

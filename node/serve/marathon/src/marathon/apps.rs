@@ -1,4 +1,4 @@
-//! The routes that list, write, restart and remove apps. Source: 2.
+//! The routes that list, write, restart and remove apps. Source: Marathon.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `GET /v2/events`: app events in Marathon's format and framing. Source: 0 and 12.
+//! `GET /v2/events`: app events in Marathon's format and framing. Source: Marathon.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Groups, which are trees of apps and pods. Each write, removal or rollback is one deployment.
-//! Source: 4.
+//! Source: Marathon.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

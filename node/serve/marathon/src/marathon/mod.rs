@@ -2,7 +2,7 @@
 //! events.
 //!
 //! `shoal-marathon` defines the JSON format, and the ledger applies changes to services. Source:
-//! facts of Marathon.
+//! Marathon.
 
 pub(crate) mod actions;
 mod apps;
@@ -76,7 +76,6 @@ pub async fn answer(
 ) -> Reply {
     let mut reply = serve(api, caller, master, which, methods, request).await;
     let headers = reply.headers_mut();
-    // Source: 1.
     for (name, value) in [
         (X_FRAME_OPTIONS, "DENY"),
         (X_XSS_PROTECTION, "1; mode=block"),
@@ -201,7 +200,7 @@ impl Call<'_> {
         }
     }
 
-    /// Parses a boolean query parameter. Source: 0.
+    /// Parses a boolean query parameter. Source: Marathon.
     fn flag(&self, name: &str, default: Flag) -> Flag {
         match query(self.query, name) {
             None => default,
@@ -341,7 +340,7 @@ fn allowed(asked: Result<(), Denied>) -> Result<(), Box<Reply>> {
     })
 }
 
-/// A JSON response with a message. Source: 1.1.
+/// A JSON response with a message. Source: Marathon.
 fn told(status: StatusCode, message: &str) -> Reply {
     reply::json(status, &json!({ "message": message }))
 }

@@ -1,4 +1,4 @@
-//! Translates ledger events to Marathon events. Source: 0 and 12.
+//! Translates ledger events to Marathon events. Source: Marathon.
 
 use std::collections::BTreeMap;
 

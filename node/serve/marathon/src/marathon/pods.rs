@@ -1,4 +1,5 @@
-//! The routes that list, write and remove pods, and show the status of their instances. Source: 5.
+//! The routes that list, write and remove pods, and show the status of their instances. Source:
+//! Marathon.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The status routes: tasks, deployments, the launch queue and the leader. Source: 3, 6, 7 and 11.
+//! The status routes: tasks, deployments, the launch queue and the leader. Source: Marathon.
 
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -301,7 +301,7 @@ impl Call<'_> {
         ))
     }
 
-    /// Source: 11. Additional keys crash marathon-python.
+    /// Source: Marathon. Additional keys crash marathon-python.
     pub(super) fn info(&self) -> Outcome {
         let (scheme, http) = (self.api.scheme(), self.api.board.http());
         let leader = listing::leader(self.api).map(|leader| leader.http.to_string());
@@ -387,7 +387,7 @@ fn no_leader(api: &shoal_serve_core::state::Api) -> Box<Reply> {
     Box::new(told(StatusCode::NOT_FOUND, &why))
 }
 
-/// Source: 7.
+/// Marathon's message after the leader has stepped down.
 const ABDICATED: &str = "Leadership abdicated";
 /// The maximum number of unused offers that are reported for each app. Ours.
 const UNUSED_OFFERS: usize = 100;

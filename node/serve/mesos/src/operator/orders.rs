@@ -1,7 +1,7 @@
 //! The calls that change an agent's state: MARK_AGENT_GONE, DRAIN_AGENT, DEACTIVATE_AGENT,
 //! REACTIVATE_AGENT.
 //!
-//! Source: facts 10.6, 10.7, 15.2 and the responses of Mesos.
+//! Source: Mesos and its recorded responses.
 
 use std::time::Duration;
 

@@ -356,7 +356,7 @@ pub(super) fn env_name(name: &str) -> String {
         .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
 }
 
-/// The `PORT*` environment variables. Source: facts of Marathon 8.1.
+/// The `PORT*` environment variables. Source: Marathon.
 fn port_variables(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
     let mut variables = Vec::new();
     let mut push = |name: String, value: String| variables.push((name.into(), value.into()));

@@ -130,8 +130,8 @@ fn take(left: &mut Resources, wanted: &Resources) -> Option<Resources> {
     (plain == *wanted).then_some(taken)
 }
 
-/// Where all containers of a pod listen: in their own networks, if they have some, and on their machine. Source: facts
-/// of Marathon 5.
+/// Where all containers of a pod listen: in their own networks, if they have some, and on their
+/// machine. Source: Marathon.
 fn endpoints(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
     let mut variables = Vec::new();
     for (wanted, port) in spec.ports.iter().zip(ports) {
