@@ -2,6 +2,16 @@
 //!
 //! Dashboards and rules are generated from the constants in the catalogue of metrics. This crate
 //! records no metrics, and computes nothing when a page is viewed.
+//!
+//! # Modules
+//!
+//! - `boards`, `panel`, `grafana`: the dashboards; their panels; Grafana's JSON.
+//! - `query`: builds PromQL.
+//! - `alert`, `alerts`, `conditions`: the alert type; all alerts; those for `shoal status`
+//!   conditions.
+//! - `rules`, `runbooks`: Prometheus rules and their tests; runbook pages.
+//! - `causes`, `alertmanager`: relations between alerts; `alertmanager.yml`.
+//! - `scrape`: `prometheus.yml`.
 
 pub mod alert;
 pub mod alertmanager;

@@ -8,6 +8,13 @@
 //!
 //! A target checks more than the absence of panics. Accepted input must survive a round trip, and
 //! memory and time must stay proportional to the input.
+//!
+//! # Modules
+//!
+//! - `target`, `targets`: the definition of a target; all targets.
+//! - `corpus`, `mutate`: stored inputs; random mutation.
+//! - `run`, `watch`: run one target; supervise a process per target.
+//! - `meter`: peak memory and CPU time of an input.
 
 pub mod corpus;
 pub mod limits;

@@ -10,6 +10,14 @@
 //! Two worlds share these parts. [`replicas`] is the quorum with a ledger of one trivial module,
 //! and [`cluster`] is everything from the gossip to the tasks. The latter runs either with
 //! frameworks, or with mostly disconnected agents that run local jobs.
+//!
+//! # Modules
+//!
+//! - `worlds`: the list of worlds: `replicas`, `cluster`, `gossip`, `feed`, `floating` and `lanes`.
+//! - `queue`, `hosts`, `network`, `disk`, `log`: the event queue and the simulated environment.
+//! - `faults`, `aimed`, `bug`: random faults; targeted faults; injected bugs.
+//! - `invariants`, `jepsen`: the checks; Jepsen's Chronos test.
+//! - `report`, `trace`, `coverage`: a run's findings, fingerprint and ledger coverage.
 
 pub mod aimed;
 pub mod bug;

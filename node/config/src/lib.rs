@@ -2,6 +2,15 @@
 //!
 //! [`settings`] is the table of all keys, and [`settings::layers`] merges the sources. [`check`]
 //! rejects contradictory settings. `shoal_node::reload` repeats these steps while the node runs.
+//!
+//! # Modules
+//!
+//! - `settings`, `key`, `reference`: the table of keys; a key's definition; the generated reference
+//!   page.
+//! - `node`: the complete configuration, with detected defaults.
+//! - `check`, `warnings`, `problem`: contradictions; likely mistakes; errors with their locations.
+//!
+//! Each other module parses one key or group of keys, such as `bind`, `resources` or `isolation`.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

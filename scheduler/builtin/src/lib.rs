@@ -2,6 +2,13 @@
 //!
 //! [`services`], [`jobs`] and one-off [`runs`] each have a ledger module, and share the [`placement`] pipeline. Like
 //! any framework, they receive offers and answer with accepts. Agents, offers and tasks belong to `shoal-offers`.
+//!
+//! # Modules
+//!
+//! - `services`, `jobs`, `runs`: the ledger modules.
+//! - `placement`, `fleet`, `plan`: the choice of agents; the view of agents; a planner's answer.
+//! - `extension`: validates a definition's native-only fields.
+//! - `elapsed`, `reasons`: wall-clock waits; stored reasons for users.
 
 mod elapsed;
 pub mod extension;

@@ -5,6 +5,13 @@
 //! subscriber passes to [`Table::apply`]. The [`client`] chooses masters, and sends reports to their [`Inbox`].
 //!
 //! Sockets, authorization and the meaning of rows do not live here. See `docs/internals/feed.md`.
+//!
+//! # Modules
+//!
+//! - `table`, `patch`: versioned tables and their differences.
+//! - `publisher`, `subscription`, `inbox`: a master's side.
+//! - `client`, `backoff`: an agent's side.
+//! - `wire`: the messages.
 
 mod backoff;
 pub mod client;

@@ -2,6 +2,15 @@
 //!
 //! It holds a tree of versioned nodes and the sessions that own its ephemeral nodes. Watches, wire formats and
 //! authentication do not live here. `docs/internals/kv.md` describes the design.
+//!
+//! # Modules
+//!
+//! - `command`, `apply`, `operations`, `error`: commands, atomic transactions and operations on
+//!   nodes.
+//! - `store`, `path`: tables, reads and paths.
+//! - `access`: scopes and ACLs.
+//! - `expiry`, `rate`: session deadlines; the rate limit.
+//! - `level2`: the limits that differ by format level.
 
 mod access;
 mod apply;

@@ -4,6 +4,15 @@
 //! Other crates have the modules (agents, offers, services, jobs) with their commands and rows, the
 //! consensus that orders entries, and the disk IO. A command's body is opaque here; the state
 //! machine that composes the modules decodes it.
+//!
+//! # Modules
+//!
+//! - `entry`, `compression`: log entries; LZ4.
+//! - `module`: the interface of a ledger module.
+//! - `table`, `sorted`: hashed tables; the copy-on-write map.
+//! - `hash`, `form`, `proto`: the state hash, and the encodings of values.
+//! - `outcomes`: request deduplication.
+//! - `snapshot`, `records`: snapshots; the record store.
 
 mod compression;
 pub mod entry;

@@ -9,6 +9,19 @@
 //! append and one sync. When [`Quorum::next_deadline`] passes, the driver steps [`Input::Wake`]. It
 //! must execute the outputs in order. The state machine withholds outputs that depend on a write
 //! until [`Input::Persisted`].
+//!
+//! # Modules
+//!
+//! - `quorum`: the state machine. `quorum::change` adds, promotes and removes members. A spare
+//!   master is a Raft *learner*, and `shoal_controllers::promotions` decides when it becomes a
+//!   voter.
+//! - `bootstrap`: forms a new cluster exactly once.
+//! - `election`: election timeouts and early campaigns.
+//! - `reads`: linearizable reads, by ReadIndex.
+//! - `persistence`, `tail`: pending disk writes; the in-memory end of the log.
+//! - `sending`, `receiving`: snapshot transfer.
+//! - `message`, `wire`: messages between masters; their translation for the `raft` crate.
+//! - `config`, `input`, `output`, `entry`, `membership`, `status`: the types of the interface.
 
 pub mod bootstrap;
 mod config;

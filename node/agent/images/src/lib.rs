@@ -14,6 +14,21 @@
 //! This crate does the IO. `shoal_agent::image` interprets image documents and selects the images
 //! to prune. The keeper mounts the root in the task's own namespace. Neither an image's author nor
 //! its registry is trusted with more than the task's own privileges.
+//!
+//! # Modules
+//!
+//! - `pull`, `sources`, `registry`, `resolved`, `platform`: find an image and choose its platform.
+//! - `layout`, `loaded`: images from OCI layouts, `docker save` and `shoal image load`.
+//! - `downloads`, `retry`, `allowance`: resumable downloads; retries; the limits of one pull.
+//! - `unpack`, `sum`: unpack a layer and verify its digests.
+//! - `tree`, `whiteout`, `attributes`, `pax`: write a layer's files, whiteouts and extended
+//!   attributes.
+//! - `layers`: the layer store. `Images::prune`, in this file, garbage-collects unused layers.
+//! - `root`, `merged`, `copy`: a task's root file system; path lookup in layers; the fallback
+//!   without overlayfs.
+//! - `inspect`, `health`, `ports`: an image's configuration, `HEALTHCHECK` and exposed ports.
+//! - `fetch`, `bundle`: a task's URIs and bundles.
+//! - `blocking`: runs downloads on blocking threads.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

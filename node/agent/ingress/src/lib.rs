@@ -2,6 +2,21 @@
 //!
 //! [`Ingress`] owns the listeners. `connection` serves one client, `forward` one request, and `backend` pools the
 //! connections to one instance. This crate knows nothing of the cluster: it serves a [`config::Config`].
+//!
+//! # Modules
+//!
+//! - `ingress`, `workers`, `config`, `table`: listeners, threads, the configuration and its index.
+//! - `connection`, `certificates`, `watchdog`, `batch`: client connections, SNI, timeouts and
+//!   HTTP/2 writes.
+//! - `proxy_protocol`, `client_address`: the client's address behind proxies.
+//! - `forward`, `paths`, `query`, `headers`, `refusal`: routing, retries, hop headers and error
+//!   responses.
+//! - `rules`, `rewrite`, `sticky`: route options, rewrites and sticky sessions.
+//! - `basic_auth`, `password_hash`, `forward_auth`, `protection`: authentication and access
+//!   control.
+//! - `backend`, `sender`, `upload`, `download`: connection pools and bodies.
+//! - `outcomes`, `liveness`, `silent`: passive health checks and unreachable hosts.
+//! - `visit`, `access`, `access_files`, `counters`, `traffic`: the access log and metrics.
 
 mod access;
 pub mod access_files;

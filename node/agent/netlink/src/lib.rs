@@ -2,6 +2,14 @@
 //!
 //! `netlink-bindings` encodes the messages, and its types stay in this crate. A function acts on the network namespace
 //! of the calling thread, and a handle on the one in which it was opened. Errors are the kernel's error numbers.
+//!
+//! # Modules
+//!
+//! - `route`: links, addresses and routes.
+//! - `nftables`, `conntrack`: firewall tables; tracked flows.
+//! - `wireguard`: keys and peers.
+//! - `sockets`: lists and aborts TCP sockets.
+//! - `socket`, `namespace`: the netlink socket; switching network namespaces.
 
 pub mod conntrack;
 pub mod limits;

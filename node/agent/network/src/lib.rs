@@ -9,6 +9,16 @@
 //! afterwards. The agent's checkpoint restores private addresses.
 //!
 //! The ledger, not this crate, allocates host ports.
+//!
+//! # Modules
+//!
+//! - `lease`, `space`, `settings`: leases; named namespaces; the configured networks.
+//! - `bridge`, `private`, `plugins`: the bridge network; private networks; CNI.
+//! - `firewall`, `iptables`, `listing`, `conntrack`, `forwarding`: port mappings, firewall rules
+//!   and IP forwarding.
+//! - `names`, `resolver`: a task's `hosts` and `resolv.conf`.
+//! - `forwarder`, `silent_servers`: the DNS relay; unresponsive name servers.
+//! - `tools`: runs `nft`, `iptables` and plugins.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

@@ -3,6 +3,18 @@
 //! A master derives a table from its applied state and sends it (`shoal_routes`). Each [`agent`] selects its
 //! own ports from that table, and its data plane process runs the [`listeners`].
 //! Routes are not stored in the ledger.
+//!
+//! # Modules
+//!
+//! - `agent`, `follow`, `protocol`, `store`: receive the routes, store them and pass them to the
+//!   data plane.
+//! - `listeners`, `relay`, `udp`, `proxy_header`: sockets, TCP and UDP forwarding, and the PROXY
+//!   protocol.
+//! - `pool`: round robin and failover.
+//! - `failed_agents`, `paths`, `probes`, `site`: detect unusable instances.
+//! - `http`, `ingress`, `setup`: the routes and settings of the ingress.
+//! - `networks`, `floating`: private networks; floating addresses.
+//! - `metrics`, `traffic`: counters; traffic per service.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

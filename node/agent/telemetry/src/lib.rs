@@ -8,6 +8,14 @@
 //!
 //! Delivery is in order and at least once. Each destination has its own buffer, so none delays another, and tasks
 //! only write to their files, so nothing here can block them. Start at [`Forwarder`].
+//!
+//! # Modules
+//!
+//! - `forwarder`, `settings`: wiring; destinations and credentials.
+//! - `tail`, `collector`: follow log files, and save the read positions.
+//! - `buffer`, `record`: the bounded queue on disk, and its entries.
+//! - `destination`, `health`: sending with retries; metrics and problems.
+//! - `otlp`, `syslog`, `remote_write`, `post`: the protocols.
 
 mod buffer;
 mod collector;

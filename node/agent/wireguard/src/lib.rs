@@ -7,6 +7,14 @@
 //! An idle tunnel sends nothing, unless this host needs keepalives to stay reachable.
 //!
 //! The tunnels carry IPv4, over IPv4 or IPv6. Forwarding and firewall rules are the caller's.
+//!
+//! # Modules
+//!
+//! - `supervisor`, `device`, `worker`: the public handle, and periodic reconciliation.
+//! - `config`, `status`, `key`: desired state; observed state; keys.
+//! - `backend`, `kernel`, `userspace`: the common interface and its two implementations.
+//! - `link`, `namespace`: the device's MTU, address, routes and namespace.
+//! - `probe`, `dial_back`: tunnel tests; detection of peers that need no keepalives.
 
 mod backend;
 mod config;

@@ -3,6 +3,19 @@
 //! This crate provides durability: acknowledged data survives a restart, and damage is detected and
 //! reported. `shoal-quorum` and the ledger interpret the entries. The agent runtime manages its own
 //! checkpoints and sandboxes.
+//!
+//! # Modules
+//!
+//! - `directory`: the lock that admits one node per directory, the node's identity and its
+//!   generation.
+//! - `copy`: detection and reset of copied data directories.
+//! - `writer`: the log thread: group commit, `fsync`, and retries on a full disk.
+//! - `log`, `record`: the log's segment files; the encoding of one batch.
+//! - `recovery`: replay after a restart, which truncates a torn write and rejects other damage.
+//! - `snapshot`: durable snapshot files.
+//! - `append`, `inspect`: forced recovery of a stopped node's log; read-only inspection.
+//! - `file`, `faulty`, `segment`: the trait for file IO; fault injection; segments for simulated
+//!   disks.
 
 mod append;
 mod copy;

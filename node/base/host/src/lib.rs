@@ -1,6 +1,18 @@
 //! Access to the local machine and process: clocks, entropy, descriptors, cgroups, shutdown and exit codes.
 //!
 //! The lowest shell crate: it depends on no other shell crate. The modules that only a node needs exist only on Linux.
+//!
+//! # Modules
+//!
+//! - `clock`, `entropy`: monotonic and wall time; random bits.
+//! - `machine`, `mounts`, `cgroups`, `process_stat`, `descriptors`: resources of the machine and of
+//!   processes.
+//! - `signal`, `stop`, `cancel`: signals, node shutdown and cancellation.
+//! - `scripts`, `process_group`: child processes.
+//! - `io_runtime`, `address`, `dial`, `control_socket`: the Tokio runtime, addresses and sockets.
+//! - `failure`, `error_code`, `progress`, `telemetry`: errors, progress bars, logs and metrics.
+//! - `backlog`, `reserve`: bounds on queued bytes; reserved disk space.
+//! - `roles`, `trial`, `text`: a node's roles; upgrade trials; decoding of text files.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

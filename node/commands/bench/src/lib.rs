@@ -2,6 +2,14 @@
 //! printing.
 //!
 //! Figures are printed with their conditions, and are not judged.
+//!
+//! # Modules
+//!
+//! - `flags`, `figure`, `conditions`, `floor`: flags, output, measurement conditions and baselines.
+//! - `cluster`, `alone`, `runners`: a real cluster; one agent with a stub master; simulated agents.
+//! - `api`, `framework`, `guest`, `tls`, `processes`: clients, and the resource usage of processes.
+//!
+//! Each other module is one benchmark, such as `launch`, `failover` or `scale`.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

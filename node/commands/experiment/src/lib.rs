@@ -2,6 +2,16 @@
 //!
 //! An experiment runs in this process and uses only the public API. If the process dies, each fault still ends at its
 //! time limit.
+//!
+//! # Modules
+//!
+//! - `flags`, `command`, `faults`: the commands and their API calls.
+//! - `file`, `builtin`, `runner`, `local`: experiment files; built-in experiments; their execution;
+//!   local commands.
+//! - `monitor`, `probe`, `series`: probes, availability and recovery time.
+//! - `entrance`, `clients`, `request`: simulated client traffic.
+//! - `prediction`, `outcome`, `report`: comparison with `shoal plan --lose`; results; text and
+//!   JUnit output.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

@@ -2,6 +2,14 @@
 //!
 //! A [`plan::Plan`] inspects the machine and writes nothing. Each command then writes its files in an order that lets
 //! a second run finish an interrupted one, and [`launch`] starts the node.
+//!
+//! # Modules
+//!
+//! - `init`, `join`, `restore`, `on_boot`, `admin_token`, `import_serf`: the commands.
+//! - `flags`, `plan`, `preflight`: flags, inspection of the machine and checks.
+//! - `enroll`: requests a node's first certificate.
+//! - `layout`, `files`, `config_file`: paths, atomic writes and configuration edits.
+//! - `launch`, `systemd`, `readiness`, `report`: start the node, wait for it and print the result.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

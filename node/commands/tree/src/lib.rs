@@ -2,6 +2,15 @@
 //!
 //! Both binaries flatten [`ClientCommand`] into their trees. The node's binary adds its own commands in
 //! `node/src/commands`. The client-only binary adds placeholders for those in [`standalone`].
+//!
+//! # Modules
+//!
+//! - `program`, `flags`, `target`: parsing, global flags and the choice of the cluster.
+//! - `client`: the shared commands and their dispatch.
+//! - `access`, `cluster`, `hosting`, `import`, `version`: groups of commands.
+//! - `standalone`, `remote`: the client-only binary, and its flags for remote setup.
+//! - `groups`, `pages`, `name_completion`: help, manual pages and shell completion.
+//! - `examples`, `examples_backup`, `examples_kv`, `examples_machines`: the examples in the help.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

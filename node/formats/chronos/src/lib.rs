@@ -3,6 +3,12 @@
 //! Routes, authorization and the scheduling of jobs are in other crates.
 //!
 //! A number after "Source:" is a section of the collected facts about Chronos.
+//!
+//! # Modules
+//!
+//! - `job`, `image`, `container`, `secret`, `extension`: parse job definitions.
+//! - `schema`, `idle`: known keys; keys without effect.
+//! - `render`, `show`: native jobs as Chronos jobs; responses for clients.
 
 mod container;
 mod extension;

@@ -1,6 +1,14 @@
 //! Reads JSON, TOML and YAML into one tree with source positions, and checks a tree against a schema.
 //!
 //! This crate does no IO and knows no particular kind of document.
+//!
+//! # Modules
+//!
+//! - `format`, `json`, `toml`, `yaml`, `env_file`: format detection and the readers.
+//! - `node`, `scalar`, `sparse`: the tree; values written as text; JSON without unset fields.
+//! - `schema`, `suggest`: validation; suggestions for unknown keys.
+//! - `diagnostic`, `cause`, `warning`: errors and warnings.
+//! - `footprint`: estimates memory before parsing.
 
 mod cause;
 mod diagnostic;

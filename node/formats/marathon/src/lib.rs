@@ -4,6 +4,20 @@
 //! Routes, authorization and the scheduling of services are in other crates.
 //!
 //! A number after "Source:" is a section of the collected facts about Marathon.
+//!
+//! # Modules
+//!
+//! - `app`, `pod`, `group`, `outline`: parse apps, pods and groups.
+//! - `container`, `image`, `linux`, `checks`, `secrets`, `volumes`, `persistent`: parts of a
+//!   definition.
+//! - `network`, `mappings`, `endpoints`: networks and ports.
+//! - `policy`, `scale`, `auto_rollback`, `standing`, `single`, `notify`, `extension`: update,
+//!   scaling, restart and notification settings, and native-only fields.
+//! - `fields`, `enums`, `defaults`, `schema`, `problem`: field readers, defaults, validation and
+//!   errors.
+//! - `selector`, `indexes`: label selectors; ranges of instances.
+//! - `render`: native services as apps or pods.
+//! - `show`, `show_pods`, `tree`, `task_stats`, `offers`, `lines`: responses for clients.
 
 mod app;
 mod auto_rollback;

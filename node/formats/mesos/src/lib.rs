@@ -2,6 +2,16 @@
 //!
 //! This crate is stateless and does no IO. The ledger decides what a call does. The node routes and
 //! authorizes requests.
+//!
+//! # Modules
+//!
+//! - `call`, `event`: the scheduler API.
+//! - `operator`, `agent`, `nested`, `executor`: the operator, agent and executor APIs.
+//! - `listing`, `maintenance`, `master`: v0 listings; maintenance; a master's identity.
+//! - `resources`, `terms`, `duration`: resources, reservations and durations.
+//! - `proto`, `codec`, `json`, `record_io`, `negotiate`: messages, encodings and content
+//!   negotiation.
+//! - `room`, `refusal`: memory estimates before decoding; errors.
 
 pub mod agent;
 pub mod call;

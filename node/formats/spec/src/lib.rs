@@ -1,4 +1,12 @@
 //! Files in the native format: their reader, their schema, and conversions between workloads and stored definitions.
+//!
+//! # Modules
+//!
+//! - `read`, `schema`: the strict reader; the JSON Schema.
+//! - `store`, `export`: conversion to and from stored definitions.
+//! - `apply`, `operations`, `site_rollouts`: API types for applies, project operations and
+//!   rollouts.
+//! - `stability`: detects crash loops in a deployment.
 
 pub mod apply;
 pub mod export;

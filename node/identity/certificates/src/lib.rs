@@ -2,6 +2,14 @@
 //!
 //! An [`inventory`] lists the host names that need one. The leader's [`issuer`] stores them as [`records`], and every
 //! master's [`delivery`] sends them to the agents that run the ingress.
+//!
+//! # Other modules
+//!
+//! - `acme`, `account`, `renewal_info`, `transport`: the ACME client.
+//! - `dns01`, `cname`, `rfc2136`: DNS-01 challenges.
+//! - `private_ca`, `pem`: the private CA; PEM parsing.
+//! - `passwords`: password files for basic authentication.
+//! - `master`: the interface to the master.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

@@ -2,6 +2,14 @@
 //!
 //! A [`flow`] ends in a verified [`id_token::Identity`]. [`rules`] maps it to permissions, and [`store`] keeps the
 //! resulting API token. Requests with that token never involve the provider.
+//!
+//! # Modules
+//!
+//! - `flow`: the code flow, the device flow and the exchange for pipelines.
+//! - `provider`: discovery documents and keys.
+//! - `id_token`, `signature`: validation of ID tokens.
+//! - `rules`, `store`: permission rules; records in the ledger.
+//! - `throttle`, `error`: the rate limit; errors.
 
 pub mod error;
 pub mod flow;

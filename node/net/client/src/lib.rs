@@ -1,4 +1,13 @@
 //! A blocking client of the HTTP API, and the wire types that agents use too. `shoal-v1` has the other types.
+//!
+//! # Modules
+//!
+//! - `client`, `transport`, `stream`, `compat`: requests, server-sent events, and errors without a
+//!   code.
+//! - `target`, `context`, `contexts`, `discovery`: the choice of the cluster, and context files.
+//! - `access`, `verifier`: credentials and server verification.
+//! - `copy`, `exec`, `lanes`, `port_forward`, `resolve`, `secrets`, `sync`, `trash`: wire types.
+//! - `prometheus`: queries a Prometheus server.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

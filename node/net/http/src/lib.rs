@@ -1,4 +1,11 @@
 //! The HTTP server and the HTTP client, with their limits. Routes and handlers are in `node/serve`.
+//!
+//! # Modules
+//!
+//! - `server`, `reply`, `gzip`: the accept loop; responses; compression.
+//! - `body`, `bounds`, `offload`: limits on request bodies, and large ones off the IO threads.
+//! - `client`: outgoing requests.
+//! - `query`: percent-encoding.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

@@ -2,6 +2,18 @@
 //! TLS cluster, mutual TLS.
 //!
 //! This crate only accepts, refuses and carries connections. It does not interpret their payloads.
+//!
+//! # Modules
+//!
+//! - `listener`, `slots`, `dialer`, `handshake`: accept and open connections.
+//! - `tls`, `chain`, `identity`, `level`: mutual TLS, certificates, and validation of the
+//!   handshake.
+//! - `methods`, `admission`, `node_proof`: authorization by purpose; a node's proof over HTTP.
+//! - `connection`, `transport`, `frame`: an open connection, its byte stream and its framing.
+//! - `link`, `feed`, `tunnel`, `audit`: links between masters; the feed; reverse tunnels; audit
+//!   entries.
+//! - `masters`, `gateways`, `relay`, `proxy`, `uplink`: the choice of a master, and a remote site's
+//!   path to it.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

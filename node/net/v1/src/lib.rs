@@ -1,6 +1,14 @@
 //! The request and response types of `/shoal/v1`, which the server and the CLI share, and its OpenAPI document.
 //!
 //! The documentation of a type or a field becomes its description in that document. Times are seconds since 1970.
+//!
+//! # Modules
+//!
+//! - `openapi`: generates the OpenAPI document.
+//! - `responses`: the types that all routes share.
+//! - `preparation`, `apply_sets`: prepare the definitions of an apply; label and prune sets.
+//!
+//! Each other module has the types of one resource, such as `services`, `agents` or `volumes`.
 
 pub mod access_log;
 pub mod agents;

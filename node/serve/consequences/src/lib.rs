@@ -12,6 +12,14 @@
 //!
 //! Nothing here reads a clock or does IO. The models find the neighbours of a workload through the [`Index`], and never
 //! visit the others. Checks of a file alone belong to its translator.
+//!
+//! # Other modules
+//!
+//! - `change`, `world`, `definition`, `index`: the inputs of the models.
+//! - `loss`, `outlook`: `shoal plan --lose`.
+//! - `placement`: explains and predicts placement.
+//! - `releases`: the target of a rollback.
+//! - `report`, `visibility`: order findings; decide what a caller may see.
 
 mod change;
 mod connections;

@@ -1,4 +1,19 @@
 //! What all API dialects share: the route table, authorization checks and the state of the handlers.
+//!
+//! # Modules
+//!
+//! - `route`, `state`, `basics`, `responses`, `counters`: routing, shared state, common endpoints
+//!   and metrics.
+//! - `identity`, `authentication`, `authenticator`, `root`, `lease`: authentication, and token
+//!   expiry in streams.
+//! - `access`, `authorization`, `teams`, `lanes`, `audit`: authorization and the audit log.
+//! - `origin`, `page`, `cors`, `websocket`: browser requests.
+//! - `changes`, `review`, `publishing`: checks of changes, and dry runs.
+//! - `listing`, `lines`, `moment`, `facts`, `discovery`: read endpoints.
+//! - `reader`, `streams`, `followers`: event streams.
+//! - `forward`, `dial`, `blobs`, `downloads`, `images`, `blocking`: requests to other nodes, and
+//!   blocking IO.
+//! - `exec`, `copy`, `offsite`, `chaos`, `reboot`, `usage`: operations on this node.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]

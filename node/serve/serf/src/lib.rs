@@ -2,6 +2,13 @@
 //!
 //! Each command has the permissions and the audit policy of a route of the HTTP API. Serf's gossip protocol is not
 //! implemented. Source: Serf's documentation of the protocol, and the behaviour of Serf 0.9.
+//!
+//! # Modules
+//!
+//! - `connection`, `output`: one client's connection, and its sending half.
+//! - `request`, `response`: MessagePack.
+//! - `commands`, `streams`: commands with one response; `stream`, `monitor` and `query`.
+//! - `access`: authentication, authorization and auditing.
 
 mod access;
 mod commands;

@@ -5,6 +5,14 @@
 //! request. The other modules describe objects that both the status and their own routes show.
 //!
 //! Nothing here reads a clock or does IO, so the simulator runs the same code.
+//!
+//! # Other modules
+//!
+//! - `inspector`, `observed`, `compat`: the inputs, including reports of older agents.
+//! - `incidents`: problems as the notification controller reads them.
+//! - `wait`: the wait after many agents disconnect together.
+//! - `floating`, `image_volumes`, `ingress`, `jobs`, `offsite`, `published`, `urls`, `volumes`: one
+//!   subject each.
 
 mod causes;
 mod compat;
