@@ -20,11 +20,11 @@ const TIME_CHARACTERS: usize = 16;
 /// A verified backup in the directory.
 #[derive(Clone, Debug)]
 pub struct Stored {
-    /// Its file.
+    /// The path of the backup file.
     pub path: PathBuf,
-    /// Its size.
+    /// The file's size in bytes.
     pub bytes: u64,
-    /// Its header.
+    /// The backup's header.
     pub header: BackupHeader,
 }
 

@@ -1,4 +1,4 @@
-//! Shuts older builds out once the ledger's format level has risen.
+//! Rejects older builds once the ledger's format level has risen.
 
 use std::path::PathBuf;
 

@@ -109,7 +109,7 @@ pub struct Parts {
     pub waiting: Waiting,
     /// The Raft log.
     pub disk: Disk,
-    /// Where the format level takes effect.
+    /// Applies the ledger's format level to the data directory, handshakes and metrics.
     pub level: LevelGuard,
     /// The sender through which background work, such as a snapshot, reports its result.
     pub replies: mpsc::UnboundedSender<Reply>,

@@ -38,7 +38,7 @@ pub struct Channels {
 /// A channel with its credentials.
 #[derive(Clone)]
 pub struct Channel {
-    /// Its name, and what it receives.
+    /// The channel's name, and the notifications that it receives.
     pub record: ChannelRecord,
     /// Where its messages are delivered.
     pub destination: Destination,
@@ -138,10 +138,11 @@ impl Channels {
         self.list.iter().map(|it| it.record.clone()).collect()
     }
 
-    /// The definition of a channel of this file or of the ledger.
+    /// Returns the channel of `record`: from this master's channel file if it is there, and
+    /// otherwise by decrypting the ledger's record with the cluster key.
     ///
     /// # Errors
-    /// The key does not decrypt it.
+    /// The cluster key is missing or does not decrypt the record, or the definition is invalid.
     pub fn open(
         &self,
         record: &ChannelRecord,
@@ -298,7 +299,7 @@ fn channel(entry: Entry) -> Result<Channel, String> {
     })
 }
 
-/// What the channel receives, and when.
+/// Builds the record that says which notifications the channel receives, and when.
 fn record(entry: &Entry) -> Result<ChannelRecord, String> {
     let (is_heartbeat, has_problems) = (entry.heartbeat.is_some(), !entry.problems.is_empty());
     let names = entry.events.iter().flatten();

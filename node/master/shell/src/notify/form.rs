@@ -43,7 +43,7 @@ fn render(own: Option<&Template>, known: &Value, usual: &str) -> String {
     }
 }
 
-/// The default subject. Source: Chronos, for the events that Chronos also reports.
+/// The default subject line. Source: Chronos' mails, for the events that Chronos also reports.
 fn subject(letter: &LetterRow) -> String {
     let job = &letter.job;
     let what = match letter.news {

@@ -53,7 +53,7 @@ pub async fn send(
 ) -> Result<(), String> {
     let field = |key: &str| document[key].as_str().unwrap_or_default();
     let (id, name) = (field("id"), field("name"));
-    // Source: Chronos: the owners are one comma-separated string.
+    // Source: Chronos, where the owners are one comma-separated string.
     let owners = field("owner")
         .split(',')
         .filter_map(|owner| mailbox(owner).ok());
