@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::streams::frame;
 use crate::limits;
 
-/// Where to search, and for which node.
+/// Parameters of the search for another running process with this node's id.
 #[derive(Debug)]
 pub struct Search {
     /// The id in the data directory.
@@ -67,7 +67,7 @@ enum Step {
     Asked(SocketAddr, Response),
 }
 
-/// What one round has found so far.
+/// The results so far of one round of the search.
 #[derive(Debug, Default)]
 struct Findings {
     /// Addresses at which the node may run, and whether a member reports it alive there.

@@ -87,7 +87,8 @@ pub enum GossipState {
         name: Name,
         /// The node that holds the name.
         holder: NodeId,
-        /// Whether this node is a member anyway, or was one until it lost contact with the others.
+        /// Whether this node has joined despite the name conflict: its member list has another
+        /// entry, even if that member has since failed.
         joined: bool,
     },
     /// Gossip has stopped.

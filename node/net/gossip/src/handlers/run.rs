@@ -146,7 +146,7 @@ async fn wait_for_exit(
         }
     };
     if !silent {
-        // Its last output may still be in the pipes.
+        // The script's last output may still be in the pipes.
         silent = timeout(limits::HANDLER_OUTPUT_WAIT, talk).await.is_ok();
     }
     (status, silent)

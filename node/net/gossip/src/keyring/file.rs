@@ -14,7 +14,7 @@ use crate::limits::{KEY_FILE_BYTES, KEYS_FORGOTTEN};
 /// Loads the saved keyring, primary key first. `None` if the file does not exist.
 ///
 /// # Errors
-/// It cannot be read, or is damaged.
+/// The file cannot be read, or is damaged.
 pub fn load(path: &Path) -> Result<Option<Keyring>, Failure> {
     let content = match read(path) {
         Ok(content) => content,
@@ -55,7 +55,7 @@ pub fn store(path: &Path, ring: &Keyring) -> Result<(), Failure> {
 /// Loads the ids of removed keys, oldest first. Empty if the file does not exist.
 ///
 /// # Errors
-/// It cannot be read, or is damaged.
+/// The file cannot be read, or is damaged.
 pub fn load_forgotten(path: &Path) -> Result<Vec<KeyId>, Failure> {
     let content = match read(path) {
         Ok(content) => content,
@@ -94,7 +94,7 @@ pub fn forget(path: &Path, id: KeyId) -> Result<(), Failure> {
 /// start with `#` are ignored.
 ///
 /// # Errors
-/// It cannot be read, or holds no keys.
+/// The file cannot be read, or holds no keys.
 pub fn read_given(path: &Path) -> Result<Keyring, Failure> {
     let content = read(path).map_err(|error| unreadable(path, &error))?;
     if is_open(path) {

@@ -1,7 +1,8 @@
 //! Loads, stores and changes this node's gossip keys.
 //!
 //! This module passes the keys to the state machine, which does the encryption. It also saves every
-//! change, so that a restarted node has the same keys.
+//! change, so that a restarted node has the same keys. Operators change the keys of all members
+//! through `cluster`; in a TLS cluster the masters distribute them, through `managed`.
 
 mod back;
 pub mod cluster;

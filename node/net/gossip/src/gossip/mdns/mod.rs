@@ -27,7 +27,7 @@ use records::{Heard, Instance};
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const PORT: u16 = 5353;
 
-/// Where to search, and for which nodes.
+/// The interface on which multicast DNS searches, and the nodes that it looks for.
 #[derive(Clone, Debug)]
 pub enum Scope {
     /// For any member, on the interface with this name.
