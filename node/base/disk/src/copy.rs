@@ -63,7 +63,8 @@ impl DataDirectory {
     /// # Errors
     /// The node runs, the directory is not a node's, or a move fails. A second call finishes an interrupted reset.
     pub fn reset(folder: &Path) -> Result<PathBuf, DirectoryError> {
-        // A node with a certificate may have lost its identity.
+        // `lock_existing` refuses a directory without an identity file. A `tls` directory also
+        // marks a node's directory, so it can be reset even if that file is lost.
         let _lock = match folder.join("tls").exists() {
             true => lock(folder)?,
             false => lock_existing(folder)?,

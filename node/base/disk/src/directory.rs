@@ -314,7 +314,7 @@ impl DataDirectory {
     /// Records durably that the node belongs to this cluster.
     ///
     /// # Errors
-    /// It already belongs to another cluster, or the write fails.
+    /// The directory already belongs to another cluster, or the write fails.
     pub fn belong_to(&mut self, cluster: ClusterId) -> Result<(), DirectoryError> {
         match self.identity.cluster {
             Some(theirs) if theirs == cluster => Ok(()),
@@ -355,9 +355,11 @@ impl DataDirectory {
         self.write()
     }
 
-    /// Shuts builds below this format level out of a directory; durable when this returns.
+    /// Raises the format level in the identity file, so that builds below `level` refuse the
+    /// directory. The change is durable when this returns.
     ///
-    /// The caller must hold the directory, and must not change its identity through that handle afterwards.
+    /// The caller must hold the lock through an open [`DataDirectory`], and must not write the
+    /// identity through it afterwards: its cached copy would restore the old level.
     ///
     /// # Errors
     /// The identity cannot be read or written.

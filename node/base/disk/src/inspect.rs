@@ -32,14 +32,14 @@ pub enum Kind {
     Snapshot,
     /// A backup.
     Backup,
-    /// None of these.
+    /// Not a data directory, log, segment, snapshot or backup.
     Foreign,
 }
 
 /// Detects the kind of a path from its contents and name.
 ///
 /// # Errors
-/// It cannot be read.
+/// The path cannot be read.
 pub fn kind_of(path: &Path) -> io::Result<Kind> {
     if path.metadata()?.is_dir() {
         if path.join(directory::IDENTITY).exists() {
@@ -70,7 +70,7 @@ pub fn kind_of(path: &Path) -> io::Result<Kind> {
 /// The segments in a directory, oldest first.
 ///
 /// # Errors
-/// It cannot be listed.
+/// The directory cannot be listed.
 pub fn segments(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let numbers = crate::recovery::segments(folder)?;
     Ok(numbers
@@ -82,7 +82,7 @@ pub fn segments(folder: &Path) -> io::Result<Vec<PathBuf>> {
 /// The snapshots in a directory, oldest first.
 ///
 /// # Errors
-/// It cannot be listed.
+/// The directory cannot be listed.
 pub fn snapshots(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(snapshot::list(folder)?
         .into_iter()
@@ -194,7 +194,7 @@ pub(crate) fn walk(bytes: &Bytes, mut seen: impl FnMut(RecordSeen)) -> Ending {
 pub struct SnapshotHead {
     /// The last entry it covers.
     pub index: Index,
-    /// That entry's term.
+    /// The term of the last entry that the snapshot covers.
     pub term: Term,
     /// The membership at that index.
     pub membership: Membership,

@@ -7,7 +7,8 @@ pub use shoal_backup::limits::CHUNK_BYTES;
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 /// Bytes in one batch on disk. Ours: the quorum's largest batch fits.
 pub const RECORD_BYTES: usize = 1 << 30;
-/// Bytes in one group commit, which shares a write and an `fsync`. Ours.
+/// Bytes at which a group commit, which shares a write and an `fsync`, takes no more batches. The
+/// last batch can exceed this size. Ours.
 pub const GROUP_BYTES: usize = 16 << 20;
 /// Bytes of the log that are dropped from the page cache at a time. Ours.
 pub const UNCACHE_BYTES: u64 = 1 << 20;
