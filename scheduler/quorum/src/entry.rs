@@ -24,7 +24,7 @@ pub enum EntryKind {
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its position.
+    /// The entry's index in the log.
     pub index: Index,
     /// The term of the leader that appended it.
     pub term: Term,
@@ -61,7 +61,7 @@ pub struct HardState {
 pub struct Snapshot {
     /// The last entry it covers.
     pub index: Index,
-    /// That entry's term.
+    /// The term of the last entry that the snapshot covers.
     pub term: Term,
     /// The membership at that index.
     pub membership: Membership,

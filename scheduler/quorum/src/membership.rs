@@ -1,4 +1,4 @@
-//! The voters and learners of the quorum, and the changes to them.
+//! The voters and learners (spare masters) of the quorum, and the changes to them.
 //!
 //! The master or an operator decides when to request a change. Only one runs at a time.
 

@@ -82,18 +82,18 @@ pub enum Output {
     },
     /// Apply a committed entry to the state machine.
     Apply {
-        /// Its position; one above the last.
+        /// The entry's index, one above that of the last applied entry.
         index: Index,
-        /// Its term.
+        /// The entry's term.
         term: Term,
-        /// What it holds.
+        /// The entry's contents.
         kind: Applied,
     },
     /// Replace the state machine's state with this snapshot.
     Restore {
-        /// The last entry in it; the next to apply is one above.
+        /// The index of the snapshot's last entry. Apply continues with the next index.
         index: Index,
-        /// That entry's term.
+        /// The term of the last entry that the snapshot covers.
         term: Term,
         /// The membership at that index.
         membership: Membership,

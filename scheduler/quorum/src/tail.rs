@@ -14,7 +14,8 @@ use shoal_api::RaftId;
 use crate::membership::Membership;
 use crate::wire;
 
-/// Shorter entries are copied. A longer one fills most of its buffer.
+/// Entries below this size are copied out of the network read buffer, so that a small slice does
+/// not keep the whole buffer allocated. A larger entry fills most of its buffer.
 const COPIED_BYTES: usize = 128 << 10;
 
 /// A snapshot that may be sent.
