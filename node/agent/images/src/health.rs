@@ -56,7 +56,7 @@ impl Images {
     /// The copy that [`Images::pin_health`] wrote.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The stored health check cannot be read.
     pub fn health_of_task(&self, container: ContainerId) -> Result<ImageHealth, String> {
         #[derive(Deserialize)]
         struct Synced {

@@ -113,7 +113,7 @@ impl Layout {
     /// Opens a directory or an archive. `None` if the path holds no layout.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// The path cannot be read.
     pub fn open(path: &Path) -> io::Result<Option<Layout>> {
         let metadata = match fs::metadata(path) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
@@ -181,7 +181,7 @@ impl Layout {
     /// The tagged names of its images.
     ///
     /// # Errors
-    /// It is not an archive of images.
+    /// The layout is not an archive of images.
     pub fn names(&self) -> Result<Vec<ImageName>, String> {
         let names: Vec<String> =
             match (

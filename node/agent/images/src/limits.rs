@@ -42,7 +42,8 @@ pub const KEPT_ROOTS: usize = 256;
 pub const KEPT_ROOTS_PER_INDEX: usize = 2;
 /// How long an unused writable layer is kept even on a full disk, so that it outlasts a restart's backoff.
 pub const KEPT_ROOT_GRACE: Duration = Duration::from_secs(600);
-/// How long an unused writable layer is kept if its data waits for a carry-over.
+/// How long an unused writable layer is kept if its data has yet to be copied into volumes (a
+/// *carry-over*).
 pub const CARRY_SOURCE_KEPT: Duration = Duration::from_secs(30 * 86_400);
 /// How long a launch waits for the task that still uses its layer. Longer: it gets a new one, and a carry-over fails.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(30);

@@ -188,7 +188,8 @@ impl LayerWriter {
         }
     }
 
-    /// Hides everything that the lower layers have in the directory of `marker`.
+    /// Applies an opaque whiteout: hides everything that the lower layers have in the directory of
+    /// `marker`.
     ///
     /// # Errors
     /// Disk IO failed.

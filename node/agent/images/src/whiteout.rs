@@ -1,4 +1,5 @@
-//! The markers with which a layer hides files of the layers below it.
+//! Whiteouts: the markers with which a layer hides files of the layers below it.
+//! `LayerWriter::hide` and `hide_all`, in `tree`, apply them.
 
 /// The extended attribute of an opaque directory in overlayfs.
 pub const OPAQUE: &str = "trusted.overlay.opaque";

@@ -131,7 +131,7 @@ impl Read for Xz {
 
 impl Drop for Xz {
     fn drop(&mut self) {
-        // It has usually exited already.
+        // The process has usually exited already.
         let _exited = self.process.kill().and_then(|()| self.process.wait());
     }
 }

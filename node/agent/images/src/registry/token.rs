@@ -75,7 +75,7 @@ impl Request {
 /// Reads the token of a successful response.
 ///
 /// # Errors
-/// It has none. The message never repeats the body.
+/// The response has no token. The message never repeats the body.
 pub async fn read(response: Response) -> Result<String, Failure> {
     let reply = serde_json::from_slice::<Reply>(&super::read(response).await?).ok();
     let tokens = reply

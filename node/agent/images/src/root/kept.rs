@@ -44,7 +44,7 @@ pub struct Label {
     pub config: u64,
     /// The number of the instance that used it last.
     pub instance: u64,
-    /// Its part in a carry-over.
+    /// The root's role in a copy of its data into volumes.
     pub role: Role,
 }
 
@@ -58,16 +58,18 @@ struct FirstLabel<'a> {
     health: Option<ImageHealth>,
 }
 
-/// The role of a kept root in a carry-over.
+/// The role of a kept root in a *carry-over*, which copies data from a writable layer into volumes.
+/// See `docs/internals/writable-layers.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
-    /// It is not part of a carry-over.
+    /// The root is not part of a carry-over.
     None,
-    /// It has the only copy of the data, so a full disk does not evict it.
+    /// The root has the only copy of the data, so a full disk does not evict it.
     Source,
-    /// Its data is also in volumes.
+    /// The root's data has been copied into volumes, so the root is not the only copy.
     Copied,
-    /// It is kept briefly, in case a carry-over has begun whose request has not arrived. Its index and definition are unknown.
+    /// The root is kept briefly, in case a carry-over has begun whose request has not arrived. Its
+    /// index and definition are unknown.
     Unclaimed,
 }
 
