@@ -116,7 +116,8 @@ pub fn walk(
     Err(Errno::LOOP)
 }
 
-/// Opens an entry that was not a link a moment ago. With `O_PATH` the kernel would open a link itself.
+/// Opens the last component, and fails with ELOOP if a race has made it a symbolic link. With `O_PATH | O_NOFOLLOW` the
+/// kernel returns a descriptor of the link instead of failing, so `fstat` checks the type.
 fn open_last(
     directory: BorrowedFd<'_>,
     name: &[u8],
