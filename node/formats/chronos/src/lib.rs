@@ -2,8 +2,6 @@
 //!
 //! Routes, authorization and the scheduling of jobs are in other crates.
 //!
-//! A number after "Source:" is a section of the collected facts about Chronos.
-//!
 //! # Modules
 //!
 //! - `job`, `image`, `container`, `secret`, `extension`: parse job definitions.

@@ -3,8 +3,6 @@
 //!
 //! Routes, authorization and the scheduling of services are in other crates.
 //!
-//! A number after "Source:" is a section of the collected facts about Marathon.
-//!
 //! # Modules
 //!
 //! - `app`, `pod`, `group`, `outline`: parse apps, pods and groups.
