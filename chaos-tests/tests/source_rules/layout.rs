@@ -346,3 +346,36 @@ fn the_client_contains_no_part_of_a_node() {
         found.filter(|it| tree.contains(it)).collect(),
     );
 }
+
+/// CI builds the workspace, where the fuzzer enables this feature everywhere. Users build without it.
+#[test]
+fn a_reexport_needs_the_fuzzing_feature_exactly_if_its_function_does() {
+    const GATE: &str = "#[cfg(feature = \"fuzzing\")]";
+    let sources = texts(&["rs"]);
+    let (mut wrong, mut checked) = (Vec::new(), 0);
+    for (directory, ..) in crates() {
+        let src = directory.join("src");
+        let own = sources.iter().filter(|(path, _)| path.starts_with(&src));
+        let lines: Vec<_> = own
+            .flat_map(|(_, text)| text.lines().zip(text.lines().skip(1)))
+            .collect();
+        let is_gated = |name: &str| {
+            let start = format!("pub fn {name}(");
+            lines
+                .iter()
+                .any(|(before, line)| *before == GATE && line.starts_with(&start))
+        };
+        for (before, line) in &lines {
+            let path = line
+                .strip_prefix("pub use ")
+                .and_then(|it| it.strip_suffix(';'));
+            let name = path.and_then(|it| it.split(' ').next()?.rsplit("::").next());
+            checked += usize::from(name.is_some() && *before == GATE);
+            if name.is_some_and(|name| is_gated(name) != (*before == GATE)) {
+                wrong.push(format!("{}: {line}", src.display()));
+            }
+        }
+    }
+    assert!(checked > 0, "the rule finds no gated re-export");
+    none("the default build has every item that it exports", wrong);
+}

@@ -84,8 +84,8 @@ pub use images::records::visible as loaded_images;
 use inside::Session;
 pub use offsite::leader::run as run_offsite_backups;
 pub use quorum::leader;
-#[cfg(feature = "fuzzing")]
 pub use reboots::leader::run as run_reboots;
+#[cfg(feature = "fuzzing")]
 pub use runs::read_run;
 pub use security::sso::watch_providers;
 pub use status::{metrics, observe, watch};
