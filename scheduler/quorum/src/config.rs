@@ -14,7 +14,7 @@ pub struct Config {
     pub id: RaftId,
     /// The node's generation, which makes read contexts unique across restarts.
     pub generation: Generation,
-    /// The seed of its RNG.
+    /// The seed from which the replica derives its election timeouts.
     pub seed: u64,
     /// The interval of Raft's logical clock. Default 50 ms. Source: ours.
     pub tick: Duration,

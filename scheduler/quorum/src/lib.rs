@@ -15,8 +15,11 @@
 //! - `quorum`: the state machine. `quorum::change` adds, promotes and removes members. A spare
 //!   master is a Raft *learner*, and `shoal_controllers::promotions` decides when it becomes a
 //!   voter.
+//! - `quorum::change` also transfers leadership.
+//! - `quorum::snapshots`: requests a snapshot with [`Output::WantSnapshot`], and compacts the log.
 //! - `bootstrap`: forms a new cluster exactly once.
-//! - `election`: election timeouts and early campaigns.
+//! - `election`: election timeouts and early campaigns. `Quorum::stream_broken` schedules an early
+//!   campaign when the connection to the leader breaks.
 //! - `reads`: linearizable reads, by ReadIndex.
 //! - `persistence`, `tail`: pending disk writes; the in-memory end of the log.
 //! - `sending`, `receiving`: snapshot transfer.

@@ -157,8 +157,8 @@ impl Tail {
         }
     }
 
-    /// How far the tail may be compacted so that what is left up to `index` stays within the bounds
-    /// for peers that are a little behind.
+    /// The last index to discard after a snapshot at `index`. The newest entries up to `index` stay
+    /// for lagging peers: at most `entries` of them, with at most `bytes` of data.
     pub(crate) fn compactable(&self, index: u64, entries: usize, bytes: usize) -> u64 {
         let (mut kept, mut kept_bytes) = (0_usize, 0_usize);
         let mut through = index.min(self.last());

@@ -64,7 +64,8 @@ impl Images {
         }
         let directory = self.root_directory(container);
         pinned(&directory).or_else(|why| {
-            // A kept root has a second copy, which survives a power cut.
+            // A power cut can lose the unsynced file. A kept root also has the health check in its
+            // synced metadata.
             let text = fs::read(directory.join(crate::root::METADATA)).unwrap_or_default();
             serde_json::from_slice::<Synced>(&text)
                 .ok()

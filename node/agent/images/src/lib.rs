@@ -20,6 +20,7 @@
 //! - `pull`, `sources`, `registry`, `resolved`, `platform`: find an image and choose its platform.
 //! - `layout`, `loaded`: images from OCI layouts, `docker save` and `shoal image load`.
 //! - `downloads`, `retry`, `allowance`: resumable downloads; retries; the limits of one pull.
+//!   `downloads::transfer` repeats the request, and `downloads::sink` gives the resume offset.
 //! - `unpack`, `sum`: unpack a layer and verify its digests.
 //! - `tree`, `whiteout`, `attributes`, `pax`: write a layer's files, whiteouts and extended
 //!   attributes.

@@ -51,8 +51,9 @@ pub fn of_config(config: &[u8]) -> Vec<String> {
     )
 }
 
-/// The manifest for the requested platform. Without a request, the one that this machine runs best, or else any one:
-/// every agent can inspect and store an image, and [`check_runnable`] refuses to unpack it.
+/// Selects the manifest for the platform in `name`. If `name` has none, it prefers a platform that
+/// this machine runs, and falls back to any other, so that every agent can inspect and store the
+/// image. [`check_runnable`] later refuses to unpack an image that this machine cannot run.
 pub fn select(list: &[Descriptor], name: &ImageName) -> Result<Descriptor, String> {
     of_platform(list.to_vec(), name.platform()).or_else(|why| {
         let offered = of_index(list);

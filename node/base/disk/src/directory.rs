@@ -14,7 +14,7 @@ use crate::file::overwrite_sector;
 use crate::recovery::{has_synced, segments};
 use crate::{atomic_write, is_full};
 
-/// The newest directory format that this version reads. A directory's format is a format level.
+/// The highest format level that this version reads. The identity file records a directory's level.
 const FORMAT: FormatLevel = FormatLevel::NEWEST;
 /// What release 0.1 writes into [`HALTED`] when it meets an entry or a snapshot of level 2.
 const TOO_OLD: [&str; 2] = [

@@ -7,7 +7,7 @@
 //! # Modules
 //!
 //! - `directory`: the lock that admits one node per directory, the node's identity and its
-//!   generation.
+//!   generation. `directory::parse` rejects a format level that is too new.
 //! - `copy`: detection and reset of copied data directories.
 //! - `writer`: the log thread: group commit, `fsync`, and retries on a full disk.
 //! - `log`, `record`: the log's segment files; the encoding of one batch.

@@ -1,6 +1,7 @@
 //! Encodes and decodes a log segment in the format of [`crate::LogWriter`], for simulated disks.
 //!
-//! Records have sequences without gaps; a segment's first record repeats the one before it.
+//! Records have consecutive sequence numbers. A segment's first record has no entries, and reuses
+//! the number of the previous segment's last record.
 
 use bytes::Bytes;
 use shoal_quorum::Batch;

@@ -96,7 +96,8 @@ impl Tree {
         }
     }
 
-    /// Opens a directory one component at a time, and has the missing ones created.
+    /// Opens a directory one component at a time, and calls `create` for each component that is
+    /// missing or is not a directory.
     fn walk(
         &self,
         parts: &[&[u8]],

@@ -11,8 +11,9 @@
 //!   remember gossip members and collect the output of job runs.
 //! - `notify`: notifications and heartbeats.
 //! - `backups`: scheduled backups.
-//! - `events`, `status_cache`, `metrics`: the event buffer; the latest published status; gauges of
-//!   the ledger.
+//! - `events`: the event buffer. `drive::machine` puts each `Output::Events` into `events::ring`,
+//!   from which the API's handlers read.
+//! - `status_cache`, `metrics`: the latest published status; gauges of the ledger.
 //! - `records`: access to the ledger's record store.
 
 // `eprintln!` panics when standard error is closed.

@@ -4,6 +4,9 @@
 //!
 //! - `gossip`: the driver: UDP, TCP streams and seeds. `gossip::memory` saves the known members to
 //!   disk. Packets are encrypted in `shoal-membership`, not in this crate.
+//! - `gossip::drive`, `gossip::seeds`: execute requests, such as a join; resolve the seeds' names.
+//! - `gossip::user_events`: delivers events to subscribers, and a query's replies to its caller.
+//! - `gossip::tags`: changes this node's tags, and merges the operator's with the built-in ones.
 //! - `keyring`: this node's keys. `keyring::cluster` rotates keys on all members through queries,
 //!   and `keyring::managed` installs the keys that the masters of a TLS cluster distribute.
 //! - `handlers`: scripts that run on member events, user events and queries.

@@ -98,7 +98,7 @@ impl Disk {
         self.writer.persist(ticket, batch);
     }
 
-    /// Writes a snapshot beside the log.
+    /// Starts writing a snapshot on a separate thread, so that log writes continue meanwhile.
     pub fn save_snapshot(&self, snapshot: Snapshot) {
         self.writer.save_snapshot(snapshot);
     }
