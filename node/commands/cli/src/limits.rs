@@ -88,7 +88,7 @@ pub const LOCAL_POLL: Duration = Duration::from_secs(1);
 pub const NAMED_FILES: usize = 20;
 /// The least time between two progress lines of `--wait` without a terminal.
 pub const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
-/// The same for a line that has not changed.
+/// The least time before `--wait` repeats an unchanged progress line.
 pub const PROGRESS_REPEAT: Duration = Duration::from_secs(30);
 /// How long `--wait` waits for the ingress to confirm a route's new protection. Longer: it warns.
 pub const PROTECTION_WAIT: Duration = Duration::from_secs(15);

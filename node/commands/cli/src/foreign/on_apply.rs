@@ -14,7 +14,8 @@ use crate::definitions::Definition;
 use crate::response::found;
 use crate::site_rollouts;
 
-/// Gives running services their stored value. A finished one takes the new value, so that later applies leave it alone.
+/// Keeps the stored `restart.on_apply` in the definitions of running services. A finished service
+/// takes the new value, so that later applies do not restart it.
 pub fn keep_stored(client: &Client, all: &mut [Definition]) -> Result<(), Failure> {
     let changed = all.iter_mut().filter_map(|it| match &mut it.native {
         Some(Workload::Service(own))

@@ -174,7 +174,8 @@ impl Follower {
         }
     }
 
-    /// Returns the last attempt, also as the master sent it. It outlasts a leader change.
+    /// Polls a run until it ends, and returns its last attempt, both parsed and as the master's
+    /// JSON. Failed requests are retried, so polling survives a leader change.
     fn follow(
         &mut self,
         client: &Client,

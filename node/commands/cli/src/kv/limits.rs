@@ -10,7 +10,7 @@ pub const ENSEMBLE_REPLY_BYTES: usize = 64 << 20;
 pub const IMPORT_BYTES: usize = 512 << 20;
 /// Nodes that an import writes in one request. Ours.
 pub const IMPORT_BATCH_NODES: usize = 200;
-/// Bytes of nodes after which such a request takes no further node. Ours.
+/// Bytes of nodes in one request of an import. Full: the next request takes the rest. Ours.
 pub const IMPORT_BATCH_BYTES: usize = 256 << 10;
 /// The pause before `shoal kv watch`, `shoal lock` or an import repeats a request. Ours.
 pub const KV_RETRY: Duration = Duration::from_millis(200);

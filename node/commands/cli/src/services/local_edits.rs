@@ -237,7 +237,7 @@ fn refuse(root: &Path, conflicts: &[impl AsRef<Path>]) -> Result<(), Failure> {
     })
 }
 
-/// The first of some paths, if there are any.
+/// Lists up to [`NAMED_FILES`] paths for a message, and counts the rest. `None` if there are none.
 fn list(root: &Path, paths: impl ExactSizeIterator<Item = impl AsRef<Path>>) -> Option<String> {
     let more = paths.len().saturating_sub(NAMED_FILES);
     let mut names = Vec::from_iter(

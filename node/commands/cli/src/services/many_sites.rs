@@ -56,7 +56,7 @@ pub(super) fn check_flags(flags: &ApplyFlags, many: &[MultiSite]) -> Result<(), 
     Ok(())
 }
 
-/// Refuses to replace such a definition with an ordinary one.
+/// Refuses to replace a definition for many sites with an ordinary one.
 pub(super) fn check(client: &Client, ordinary: &[Definition]) -> Result<(), Failure> {
     if ordinary.iter().all(|one| one.native.is_none()) {
         return Ok(());

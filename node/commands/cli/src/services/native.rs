@@ -127,7 +127,7 @@ fn refused(batch: &[&Definition], failure: Failure) -> Failure {
     )
 }
 
-/// The same for definitions with these names.
+/// The failure to apply the definitions with these names.
 pub(super) fn cannot_apply(names: &[&str], failure: Failure) -> Failure {
     let names = match names {
         _ if failure.exit == Exit::NoMaster => return failure,

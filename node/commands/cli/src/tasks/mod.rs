@@ -1,4 +1,6 @@
 //! The commands that inspect or act on tasks.
+//!
+//! `logs` merges the output of several tasks, and `log_order` sorts it by time for `--sort`.
 
 pub(crate) mod access_log;
 pub mod copy;

@@ -23,7 +23,8 @@ use crate::output::say;
 /// The agents, by each address of the client that learned them.
 type Cache = BTreeMap<String, Vec<Node>>;
 
-/// Calls the client's own addresses, and then other nodes of their cluster. `ask` appends the query to its path.
+/// Calls `ask` with the client, and then with other known nodes if no master answers. The second
+/// argument of `ask` is a query string, possibly empty, to append to the request's path.
 pub(super) fn ask_any<T>(
     client: &Client,
     ask: impl Fn(&Client, &str) -> Result<T, Failure>,

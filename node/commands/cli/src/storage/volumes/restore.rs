@@ -54,7 +54,7 @@ pub struct RestoreFlags {
 pub(crate) enum Consent {
     Given,
     Ask,
-    /// `shoal backup restore` without `--replace`.
+    /// Refuse without asking: `shoal backup restore` was run without `--replace`.
     Withheld,
 }
 
