@@ -113,7 +113,7 @@ pub const TOKEN_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(3_650 * 86_400);
 /// How long a security request waits for a new master to commit its CA. Longer: it is answered without. Ours.
 pub const FIRST_RECORDS: Duration = Duration::from_secs(8);
-/// How often such a request checks again. Ours.
+/// How often a security request checks whether a new master has committed its CA. Ours.
 pub const FIRST_RECORDS_POLL: Duration = Duration::from_millis(20);
 /// Bytes in the search parameter `q` of a list. More: 400. Ours.
 pub const SEARCH_BYTES: usize = 256;

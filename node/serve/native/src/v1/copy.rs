@@ -41,7 +41,7 @@ use crate::limits;
 pub struct Copier {
     /// The connections to agents.
     pub tunnels: Tunnels,
-    /// Asks agents to open them.
+    /// The mailbox through which an agent is asked to open a tunnel.
     pub master: Mailbox,
 }
 

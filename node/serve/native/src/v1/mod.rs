@@ -1,4 +1,22 @@
 //! Shoal's native JSON API, `/shoal/v1`. Each error has a message, a cause and a hint.
+//!
+//! A request enters at [`answer`], and `serve` passes it to its handler with a `Call`.
+//!
+//! # Modules
+//!
+//! - `apply`, `specs`, `projects`, `deployments`, `rollouts`, `scaling`: definitions and services.
+//! - `jobs`, `runs`, `tasks`, `task_list`, `timeline`, `logs`: jobs and tasks.
+//! - `inside`, `terminal`: requests that are relayed to a task's agent.
+//! - `agents`, `agent_list`, `drains`, `rebalance`, `maintenance`, `reboots`: agents.
+//! - `security`: secrets, tokens, teams, single sign-on, certificates and the audit log.
+//! - `volumes`, `volume_data`, `trash`, `images`, `copy`: storage. `volume_data::select` authorizes
+//!   access to volumes.
+//! - `quorum`, `backup`, `offsite`, `upgrade`, `upgrade_rollout`: the masters, backups and
+//!   upgrades.
+//! - `status`, `why`, `loss`, `events`, `usage`, `usage_history`, `targets`: monitoring.
+//! - `networks`, `published`, `traffic`, `access_log`, `traefik`: networking.
+//! - `frameworks`, `roles`: frameworks, weights and quotas.
+//! - `call`, `names`, `paging`: shared by the handlers.
 
 mod access_log;
 mod agent_list;

@@ -120,13 +120,15 @@ fn tables(state: &State) -> impl Iterator<Item = (&str, Table)> {
         .filter_map(|(scope, _)| Some((scope, state.network_table(scope, [])?)))
 }
 
-/// Whether a scope keeps its addresses in this range.
+/// Whether `range` only resizes the address pool of `scope` (the cluster or a site), so that its
+/// addresses stay valid.
 fn is_resize(state: &State, scope: &str, range: Range) -> bool {
     let pool = state.records.get::<Pool>(scope);
     state.level().supports(Feature::SubnetReuse) && pool.is_some_and(|it| range.holds(&it))
 }
 
-/// The remote sites that follow the cluster's range, with the range that each keeps while the cluster only resizes.
+/// If the cluster's range is only resized: the remote sites without a range of their own, each with
+/// the current range of its pool, which it keeps.
 fn kept_sites<'a>(state: &'a State, scope: &str, range: Range) -> BTreeMap<&'a str, Range> {
     let resizes = scope == CLUSTER && is_resize(state, scope, range);
     let pools = state.records.list::<Pool>();

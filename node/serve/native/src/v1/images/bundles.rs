@@ -1,4 +1,5 @@
-//! What distinguishes bundles from other loaded images: a prefix covers their names.
+//! Validates and authorizes the name of a bundle. Unlike the name of an image, it is a path, so a
+//! token's prefix applies to it.
 
 use http::StatusCode;
 use shoal_auth::authorize::Caller;

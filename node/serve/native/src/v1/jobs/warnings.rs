@@ -67,7 +67,8 @@ fn covers(run: &EndedRow, time: Timestamp) -> bool {
     (run.due..=run.more.map_or(run.due, |it| it.1)).contains(&time)
 }
 
-/// A backfill omits only the successes that the history still has.
+/// Warns that a backfill may repeat successful runs. A backfill skips a time only if its success is
+/// still in the job's history.
 fn repeats(
     (name, row): (&JobName, &JobRow),
     ended: &[&EndedRow],

@@ -38,7 +38,8 @@ pub(super) fn run(session: &Session, job: Job) -> io::Result<()> {
     let has_new = back_up(session, job, job == Job::Retry)?;
     let (mut prune_error, mut is_full) = (session.target.prune_error.clone(), session.take_full());
     if job == Job::Repair {
-        // A repair must not expire the backups that may be the last intact ones. It removes the damage that stopped a pruning.
+        // A repair does not prune, because the oldest backups may be the last intact ones. It
+        // removes the damage that made pruning fail, so the earlier error is cleared.
         prune_error = None;
     } else if has_new || is_full {
         let mut pruned = prune(session, is_full);

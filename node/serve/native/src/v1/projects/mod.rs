@@ -157,7 +157,8 @@ pub fn plan(
     Ok(plan)
 }
 
-/// Keeps the earlier rules for a service on an old agent, and refuses what would lose data there.
+/// Keeps the Compose rules of release 0.3.0 for a service on an old agent, and refuses a change
+/// that would lose data there.
 fn plan_for_old_agent(subject: &Subject<'_>, found: &inspect::Answers, plan: &mut ProjectPlan) {
     plan.earlier.push(subject.id.to_owned());
     for (code, why) in [

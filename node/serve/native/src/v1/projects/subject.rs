@@ -133,7 +133,7 @@ pub(super) struct Candidate {
 pub(super) struct Subject<'a> {
     pub id: &'a str,
     pub wanted: Definition,
-    /// The same under the earlier rules.
+    /// The wanted definition under the Compose rules of release 0.3.0.
     pub earlier: Option<Definition>,
     pub deployed: Option<&'a Definition>,
     /// Those that the service already uses come first.

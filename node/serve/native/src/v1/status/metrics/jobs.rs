@@ -63,11 +63,11 @@ fn priority(row: &JobRow, timing: &Timing) -> Priority {
 /// How well a job keeps its schedule, in seconds.
 #[derive(Debug, Default, PartialEq)]
 struct Timing {
-    /// Of the last finished run.
+    /// The duration of the last finished run.
     duration: Option<f64>,
     /// The start of the last scheduled run.
     started: Option<f64>,
-    /// Of that run.
+    /// How late the last scheduled run started.
     lateness: Option<f64>,
     overdue: f64,
 }
