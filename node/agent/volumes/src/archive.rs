@@ -1,4 +1,6 @@
 //! Unpacks the tar stream of a volume. [`shoal_transfer::archive`] has its format.
+//!
+//! [`Privileges`] decides whether unpacked files keep their set-id bits and capabilities.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _, Write};

@@ -6,7 +6,8 @@ use std::time::Duration;
 pub const TRASH_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Entries in the trash of one agent. Beyond that the oldest are purged, with a warning.
 pub const TRASH_ENTRIES: usize = 10_000;
-/// How far the purge of an entry may move before its listed expiry follows.
+/// Tolerated difference between a trash entry's planned and actual purge time. More: the list shows
+/// the actual time.
 pub const EXPIRY_SLACK: Duration = Duration::from_secs(60);
 /// How long the staging of an unfinished copy is kept without a pass. Longer: it is deleted.
 pub const STAGING_IDLE: Duration = Duration::from_secs(24 * 3600);
@@ -22,7 +23,7 @@ pub const COPY_PROGRESS_BYTES: u64 = 8 * 1024 * 1024;
 pub const COPY_SETTLE: Duration = Duration::from_secs(2);
 /// How long a copy waits for an earlier one to release its staging. Longer: it fails. It outlasts a stalled stream.
 pub const COPY_LOCK: Duration = Duration::from_secs(40);
-/// How often a waiting copy tries that lock.
+/// How often a waiting copy tries to lock its staging directory.
 pub const COPY_LOCK_POLL: Duration = Duration::from_millis(10);
 /// Bytes of the changes captured during a freeze that stay in memory. More: the rest goes to the disk.
 pub const SPOOL_MEMORY_BYTES: usize = 4 * 1024 * 1024;
@@ -44,5 +45,5 @@ pub const DATABASE_DIRECTORY_ENTRIES: usize = 500;
 pub const DATABASE_HEADERS: usize = 64;
 /// The shortest pause between two scans. It grows to a quarter of the time since a task of the volume changed.
 pub const DATABASE_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The longest such pause.
+/// The longest pause between two scans of a volume for database files.
 pub const DATABASE_PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -80,7 +80,7 @@ pub(super) struct Summary {
     /// While the source file has this stamp, it has these contents.
     #[prost(string, optional, tag = "4")]
     pub source_stamp: Option<String>,
-    /// The same for the file in the replica.
+    /// While the replica's file has this stamp, it has these contents.
     #[prost(string, optional, tag = "5")]
     pub replica_stamp: Option<String>,
 }

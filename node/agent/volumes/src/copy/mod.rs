@@ -5,6 +5,8 @@
 //!
 //! - `send` decides which files are read and which blocks are sent. Start at `Sender::node`.
 //! - `replica` stores a received tree, and `pooled` does so for snapshots.
+//! - Snapshots share unchanged blocks in one `pool` for each volume. `Pooled::prepare` starts a
+//!   snapshot from the `manifest` of the previous one.
 //! - A snapshot becomes durable in two steps: `Pooled::save` syncs its blocks and manifest, and `Snapshots::commit`
 //!   writes its record and renames it out of the staging directory.
 

@@ -34,7 +34,8 @@ pub trait Quiesce {
 #[derive(Debug)]
 pub struct Origin {
     pub(super) trees: Vec<PathBuf>,
-    /// The lock of a snapshot, whose trees are replicas.
+    /// Holds the snapshot's lock if the source is a snapshot. `trees` are then stored replicas, not
+    /// the directories of volumes.
     pub(super) snapshot: Option<File>,
 }
 

@@ -44,7 +44,7 @@ pub(super) struct Pooled {
     /// Its chunks have been verified.
     root: Root,
     pub nodes: Vec<Node>,
-    /// By key.
+    /// The regular files, by the hash of their path.
     pub files: BTreeMap<String, Stored>,
 }
 

@@ -1,4 +1,5 @@
-//! Copies a whole snapshot next to the volumes that it will replace. It leaves the fences of the masters' transfers alone.
+//! Copies a whole snapshot next to the volumes that it will replace. It has its own staging
+//! directories, so it does not change the fences of transfers that a master ordered.
 
 use std::fs;
 use std::io::{self, Read, Write};
