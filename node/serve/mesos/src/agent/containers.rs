@@ -113,7 +113,8 @@ impl By<'_> {
         asked.map_err(|denied| Box::new(reply::forbidden(&denied)))
     }
 
-    /// The same check for a container with this user (by default the task's) and these demands.
+    /// Checks that the caller may run a container with this user (by default the task's) and these
+    /// demands.
     fn may_as(
         &self,
         task: &TaskView,

@@ -2,6 +2,7 @@
 //! the resulting events into records.
 //!
 //! `shoal-mesos` defines and validates the messages, and `shoal-agent` decides their effect.
+//! This module only extracts an executor's token. `is_authentic` in `shoal-agent-shell` checks it.
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue};

@@ -168,7 +168,8 @@ impl Executors {
         }
     }
 
-    /// Asks a driver to register again unless it has a successor, and forgets it if it does not.
+    /// Asks a driver to register again, unless a driver of the same executor already has. Then
+    /// removes the record if its driver is still not registered.
     async fn reconnect(&self, api: &Api, record: Record) {
         if self.stop.is_wanted() {
             return;

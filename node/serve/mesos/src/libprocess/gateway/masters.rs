@@ -27,7 +27,7 @@ pub(super) const SCHEDULER: &str = "/api/v1/scheduler";
 #[derive(Debug)]
 pub struct Masters {
     target: Target,
-    /// From the last time that the context and the token could be read.
+    /// The client, built from the last context and token that could be read.
     client: Mutex<Client>,
     turn: AtomicUsize,
 }
