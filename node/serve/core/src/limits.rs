@@ -24,7 +24,7 @@ pub const CALLBACK_BYTES: usize = 128;
 
 /// Linearizable reads for unknown API tokens that one master has in flight. More: the token is invalid.
 pub const TOKEN_READS: usize = 16;
-/// How long such a read takes at most. Longer: the token is invalid.
+/// How long the linearizable read for an unknown API token may take. Longer: the token is invalid.
 pub const TOKEN_READ: Duration = Duration::from_secs(2);
 /// How often an idle stream checks that its token is still valid.
 pub const TOKEN_RECHECK: Duration = Duration::from_millis(250);
@@ -56,7 +56,8 @@ pub const LANE_GUARD_RETRY: Duration = Duration::from_secs(1);
 
 /// Bytes of a blob that a master sends to an agent at a time.
 pub const BLOB_PIECE_BYTES: u64 = 2 * 1024 * 1024;
-/// How long an agent waits for such a piece, whose source may be behind a slow uplink. Longer: the delivery fails.
+/// How long an agent waits for one piece of a blob, whose source may be behind a slow uplink.
+/// Longer: the delivery fails.
 pub const BLOB_PIECE_WAIT: Duration = Duration::from_secs(600);
 /// How often an agent sends a heartbeat during a delivery.
 pub const BLOB_HEARTBEAT: Duration = Duration::from_secs(5);
@@ -88,7 +89,8 @@ pub const COPY_BURST: Duration = Duration::from_millis(50);
 /// How long agents have to report whether they would start a service. The analysis of a change
 /// ignores later answers.
 pub const QUESTION_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
-/// How long a reading or a request waits for the agent's usage history. Longer: it is skipped, or gets 503. Ours.
+/// How long a usage sample or an API request waits for the agent's usage history. Longer: the
+/// sample is skipped, and the request gets 503. Ours.
 pub const USAGE_WAIT: Duration = Duration::from_secs(8);
 /// How long a stopping agent waits for its usage history to be written. Longer: the last minutes may be lost. Ours.
 pub const USAGE_CLOSE: Duration = Duration::from_secs(2);

@@ -39,7 +39,8 @@ pub fn check(
     )
 }
 
-/// The same without a caller. The changes can share a host name with the services for which `may_share` holds,
+/// Checks changes for conflicts, without a caller.
+/// The changes can share a host name with the services for which `may_share` holds,
 /// and can use the names that belong to the paths for which `acts_for` holds.
 ///
 /// # Errors

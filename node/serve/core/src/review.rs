@@ -155,7 +155,7 @@ pub fn refusal_among(findings: &[Warning]) -> Option<&Warning> {
     findings.iter().find(|it| it.severity == Severity::Refusal)
 }
 
-/// The response for such a finding.
+/// The error response for a finding that forbids a change.
 pub fn refusal(finding: &Warning) -> Reply {
     let Warning {
         message, remedy, ..

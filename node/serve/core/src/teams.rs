@@ -41,7 +41,7 @@ pub fn may_take_role(caller: &Caller, state: &State, role: &str) -> Result<(), D
     })
 }
 
-/// The same for the role of a job or a run.
+/// Checks that the caller may use a role for a job or a run.
 ///
 /// # Errors
 /// [`Denied`].

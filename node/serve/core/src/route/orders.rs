@@ -43,11 +43,11 @@ pub enum HostSession {
 /// A request about the rollout of reboots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RebootRoute {
-    /// Its progress.
+    /// Show the rollout's progress.
     Status,
-    /// Start one.
+    /// Start a rollout.
     Start,
-    /// Resume it.
+    /// Resume the rollout.
     Resume,
     /// Reboot no further machine.
     Cancel,
