@@ -70,7 +70,7 @@ pub const OOM_AFTER_COMMAND: Duration = Duration::from_secs(2);
 
 /// How often the host's available memory is read while a task can exceed its reservation. Ours.
 pub const MEMORY_CHECK: Duration = Duration::from_secs(5);
-/// The same when the host is nearly out of memory. Ours.
+/// How often the host's available memory is read when it is nearly exhausted. Ours.
 pub const MEMORY_CHECK_MIN: Duration = Duration::from_millis(100);
 /// The fastest expected memory leak. The next check is due when it would reach the eviction threshold. Ours.
 pub const LEAK_BYTES_PER_MILLISECOND: u64 = 256 << 10;

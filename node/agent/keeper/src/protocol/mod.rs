@@ -272,7 +272,7 @@ pub struct Spec {
     pub directory: String,
     /// The absolute path of the file to which standard output is appended.
     pub stdout: String,
-    /// The same for standard error.
+    /// The absolute path of the file to which standard error is appended.
     pub stderr: String,
     /// `None` keeps the keeper's user.
     pub identity: Option<Identity>,

@@ -34,7 +34,8 @@ use crate::tasks::termination::Termination;
 
 /// Its last digit is the version of [`State`], whose fields are never changed within one.
 const MAGIC: &[u8; 8] = b"shoalks1";
-/// The same for a state with relays. Release 0.1 must refuse it, because tasks would block on their output.
+/// The magic number of a state with relays. Release 0.1 must refuse that state, because tasks would
+/// block on their output.
 const MAGIC_RELAYS: &[u8; 8] = b"shoalkr1";
 /// Precedes a state with leases, which a program that would not enforce them must refuse.
 const MAGIC_LEASES: &[u8; 8] = b"shoalkl1";
