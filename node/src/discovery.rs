@@ -40,7 +40,8 @@ pub fn discover(config: &NodeConfig, gossip: &Gossip, rng: &Prng) {
     }
 }
 
-/// Searches the LAN for missing members of the agent's site. Agents that merely share a `site` attribute do not.
+/// Searches the LAN for missing members of the agent's site. An agent that only has a `site`
+/// attribute, and is not a member of a site, does not search.
 pub fn discover_neighbours(config: &NodeConfig, window: &AgentHandle, gossip: &Gossip, rng: &Prng) {
     if !config.site_discovery || !config.mdns.is_empty() || window.info.site().is_none() {
         return;

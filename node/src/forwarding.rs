@@ -79,7 +79,8 @@ async fn scrape(api: Arc<Api>) -> Option<String> {
 
 /// Lists the access logs of the ingress, which are forwarded like the logs of running tasks.
 fn watch_access_logs(files: Files) -> watch::Receiver<Vec<TaskLogs>> {
-    // A log that the first lists lacked would lose its position, and be forwarded again.
+    // List the logs before forwarding starts. A log that is missing from the initial list would
+    // lose its saved position, and be forwarded again.
     let (found, logs) = watch::channel(access_logs(&files).unwrap_or_default());
     tokio::spawn(async move {
         while !found.is_closed() {

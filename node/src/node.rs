@@ -420,7 +420,8 @@ impl Node {
         }
     }
 
-    /// Returns the error of the latest backup.
+    /// Starts this master's scheduled backups. The returned channel holds the latest backup's
+    /// error.
     fn start_backups(
         &self,
         cluster: shoal_api::ClusterId,

@@ -108,7 +108,7 @@ pub async fn check_start(flags: NodeFlags) -> Result<(), Failure> {
 /// Opens a socket that becomes readable when any address changes.
 fn subscribe() -> io::Result<UdpSocket> {
     let socket = shoal_netlink::route::address_changes()?;
-    // Receiving works the same on any datagram socket.
+    // Tokio has no netlink socket type. `UdpSocket` can receive from any datagram socket.
     UdpSocket::from_std(socket.into())
 }
 

@@ -1,4 +1,6 @@
 //! Chooses the binary that a node runs, and wires the node to upgrades. See `docs/internals/upgrades.md`.
+//!
+//! `watcher` supervises the trial of a new binary, and rolls back to the previous one if it fails.
 
 pub mod launcher;
 mod watcher;
