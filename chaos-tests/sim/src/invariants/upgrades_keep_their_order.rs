@@ -63,7 +63,8 @@ impl Invariant for UpgradesKeepTheirOrder {
             self.past_canary = upgrade.release.id;
         }
         for (node, group, record) in &nodes {
-            // After a restore, a node's report can reopen an old turn. That is no grant, and the node declines it.
+            // After a restore, a node's report can reopen its old turn to upgrade. The leader has
+            // not granted that turn, and the node declines it.
             if let Some(turn) = record.turn
                 && self.turns.insert(*node, turn) != Some(turn)
                 && matches!(fact, Fact::Ledger { .. })

@@ -11,7 +11,8 @@ use shoal_sim::worlds::World;
 const FAULTY: Duration = Duration::from_secs(60);
 /// Far more seeds than needed, so that a change of a state machine only makes the search longer.
 const SEEDS: u64 = 400;
-/// Seed 1 of the whole world has sites, which make it slow. It shows these bugs only at its end, or not at all.
+/// The search for these bugs skips seed 1. In `World::Whole` that seed has sites, so it is slow,
+/// and it exposes these bugs only at its end or not at all.
 const FROM_SEED_2: [&str; 4] = [
     "FailedMembersCountAsLeft",
     "RefusedSnapshotReplacesOlder",

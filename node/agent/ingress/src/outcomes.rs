@@ -66,7 +66,7 @@ pub struct Outcomes {
     has_accepted: AtomicBool,
     /// The failed connections. They matter only until the first successful one.
     refusals: Streak,
-    /// Keeps successes from locking.
+    /// Set by a failure. While it is false, a success need not take the lock to reset the streak.
     has_failed: AtomicBool,
     streak: Streak,
     requests: AtomicU64,

@@ -222,7 +222,7 @@ fn constraints_are_read_and_shown_as_they_were_sent() {
     constraints_to_wire(&read.constraints).put(&mut text);
     let shown: Value = serde_json::from_slice(&text).unwrap();
     assert_eq!(shown["role_constraints"], all);
-    // No group at all excludes every agent.
+    // A role constraint with no groups is kept, because it excludes every agent.
     assert!(
         constrained(&json!({"a": {}})).unwrap().constraints[0]
             .groups

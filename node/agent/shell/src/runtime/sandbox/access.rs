@@ -13,7 +13,8 @@ use rustix::fs::Mode;
 
 /// Search permission for the group and for other users.
 const SEARCH: u32 = 0o011;
-/// The entries of the agent's directory through which tasks pass. `spare` becomes part of the way to a sandbox.
+/// The entries of the agent's directory that tasks must traverse. `spare` is a pre-created executor
+/// directory, which becomes an ancestor of a sandbox.
 const SHARED: [&str; 3] = ["slaves", "volumes", "spare"];
 
 /// Prepares the data directory of an agent that is root, and sets the umask of the process to 022.
