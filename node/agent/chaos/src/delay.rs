@@ -35,7 +35,7 @@ pub(crate) fn devices(peers: &BTreeSet<IpAddr>) -> Result<BTreeSet<String>, Stri
 }
 
 pub(crate) fn check(plan: &Plan, latency: Duration) -> Result<(), String> {
-    // A network namespace of its own tries the kernel without touching this machine's interfaces.
+    // Probes the kernel's support in a new network namespace, so no real interface changes.
     let probe = root_script(plan, "lo") + &class_script(plan, "lo", latency);
     run("unshare", &["--net", "tc", "-batch", "-"], &probe).map_err(|why| {
         match why.contains("qdisc kind is unknown") || why.contains("classifier not found") {
@@ -150,7 +150,7 @@ fn port_matches(family: &str, ports: &BTreeSet<u16>) -> impl Iterator<Item = Str
     })
 }
 
-/// The number of a fault's class. Twice this number, and the next one, are the priorities of its filters.
+/// The number `n` of a fault's class. Its filters have the priorities `2n` and `2n + 1`.
 fn id(plan: &Plan) -> usize {
     0x4000 | (plan.order.key.0 & 0x3fff) as usize
 }

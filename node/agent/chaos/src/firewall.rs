@@ -83,7 +83,8 @@ fn rules(plan: &Plan, direction: Direction, percent: u32) -> String {
                     )
                 })),
             };
-            // A packet between two gossip ports matches both conditions, and must get one chance only.
+            // A packet between two gossip ports matches both conditions. The `accept` rule keeps it
+            // from facing the random drop twice.
             for condition in conditions {
                 let rule = format!("{family} {far} @{kind}s{condition}");
                 let _ = writeln!(chain, "{rule}{chance} drop\n{rule} accept");

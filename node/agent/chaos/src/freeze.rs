@@ -73,7 +73,8 @@ impl Freezer {
             .take()
             .expect("it is piped")
             .read_exact(&mut [0]);
-        // The guard's timer starts later, with the byte below. So it never thaws before this one has expired.
+        // The guard's timer starts later, when it reads the byte written below. So the guard never
+        // thaws the tasks before `start + limit`.
         let start = Instant::now();
         let outcome = ready
             .and_then(|()| guard.stdin.as_ref().expect("it is piped").write_all(b"\n"))

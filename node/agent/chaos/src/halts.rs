@@ -13,7 +13,7 @@ pub struct Halts(watch::Sender<State>);
 #[derive(Debug, Default)]
 struct State {
     halted: BTreeSet<Key>,
-    /// With the error of a fault that could not be applied.
+    /// The faults that have ended, each with its error if it could not be applied.
     ended: BTreeMap<Key, Option<String>>,
     /// The number of times that all faults were halted.
     all: u64,

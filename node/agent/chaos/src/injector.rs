@@ -37,8 +37,9 @@ pub struct Host {
     pub ports: Vec<u16>,
     /// The hosts at which it is configured to dial the masters.
     pub masters: Vec<String>,
-    /// The lifeline of `shoal dev`. A guard ends its fault when it is cut. The injector outlives its node, and
-    /// `shoal dev` waits until all copies are closed, so the reference is weak.
+    /// The lifeline of `shoal dev`: a descriptor whose closing makes guards end their faults. The
+    /// reference is weak, because the injector outlives its node and `shoal dev` waits until all
+    /// copies are closed.
     pub lifeline: Weak<OwnedFd>,
 }
 

@@ -57,7 +57,8 @@ impl Task {
         })
     }
 
-    /// Signals all its processes. The cgroups of an ended task may belong to another, so that one has none.
+    /// Signals all processes of the task. Does nothing once its first process has exited, because
+    /// another task may have reused its cgroups.
     pub(crate) fn signal(&self, signal: Signal) -> Result<(), String> {
         let (mut signalled, mut outcome) = (BTreeSet::new(), Ok(()));
         for _ in 0..limits::SIGNAL_PASSES {

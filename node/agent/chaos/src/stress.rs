@@ -79,7 +79,7 @@ impl Worker {
         for cgroup in &task.cgroups {
             fs::write(cgroup.join("cgroup.procs"), &pid)?;
         }
-        // The cgroups of an ended task may belong to another.
+        // If the task has ended, another task may have reused its cgroups.
         if !task.leader.is_alive() {
             return Err(io::Error::other("it has ended"));
         }
