@@ -159,7 +159,8 @@ impl Process {
         }
         if request.is_agent {
             self.attended = Instant::now();
-            // The agent must get no answer while all threads that forward traffic hang.
+            // Waits for a worker thread to run a task. If all of them hang, the agent gets no
+            // answer and so detects the hang.
             let _ran = tokio::runtime::Handle::current().block_on(tokio::spawn(async {}));
         }
         let mut report = Report {

@@ -143,7 +143,7 @@ struct Control {
     /// The configurations that it has applied.
     sent: ByComponent,
     mirror: Mirror,
-    /// Until then, the configurations of the previous agent stay in effect.
+    /// Until this time, the configurations of the previous agent process stay in effect.
     held_until: Instant,
     has_spawned: bool,
     /// Whether a failure was logged since the last answer.

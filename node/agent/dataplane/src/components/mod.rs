@@ -14,7 +14,8 @@ use shoal_ingress::silent::SilentInstances;
 use crate::component::{Component, Samples, Slot, slot};
 use crate::samples::Mirror;
 
-/// [`Ports`] runs the probes, also for the [`Ingress`]. A data plane process serves one agent.
+/// The unresponsive instances, which [`Ports`] probes and the [`Ingress`] avoids too. The set can
+/// be global, because a data plane process serves only one agent.
 static SILENT: LazyLock<SilentInstances> = LazyLock::new(SilentInstances::default);
 
 /// All components, in the order in which they are configured.
