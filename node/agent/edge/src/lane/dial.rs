@@ -36,7 +36,7 @@ enum Login {
     Anonymous,
     /// The `Authorization` header, which each agent checks against its own credentials file.
     Password(String),
-    /// It never leaves this node. Agents receive a [`Delegation`].
+    /// An API token. It never leaves this node: agents receive a [`Delegation`].
     Token(Token),
 }
 
@@ -56,7 +56,7 @@ impl Login {
         match (self, channel) {
             (Login::Token(token), Channel::Tls) => Some(Delegation::header(token, agent, path)),
             (Login::Password(header), Channel::Tls | Channel::Plain) => Some(header.clone()),
-            // A node that has TLS may have received the password through it.
+            // A password that may have arrived over TLS must not be passed on in plain text.
             (Login::Password(_), Channel::Downgraded)
             | (Login::Token(_), Channel::Downgraded | Channel::Plain)
             | (Login::Anonymous, _) => None,
@@ -189,7 +189,7 @@ async fn exchange(
 ) -> Result<Response<Incoming>, DialError> {
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await;
     let (mut sender, connection) = handshake.map_err(failed)?;
-    // Its errors also reach the sender.
+    // The connection's result is dropped, because `send_request` reports the same errors.
     tokio::spawn(async move { drop(connection.with_upgrades().await) });
     sender.send_request(request).await.map_err(failed)
 }

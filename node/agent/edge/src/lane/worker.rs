@@ -41,7 +41,8 @@ pub async fn serve(
     }
 }
 
-/// The usage of a pin, unless it is being killed.
+/// The slot usage of a lane's pin (its reservation on this agent). `None` while the pin is being
+/// killed.
 pub fn usage(view: &LaneView) -> Option<Usage> {
     let pin = view.pin.spec.lane_pin().filter(|_| !view.is_retired)?;
     Some(Usage {

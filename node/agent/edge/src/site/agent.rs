@@ -23,7 +23,8 @@ pub fn start(window: &AgentHandle, gossip: &Gossip, proxy: Link) {
     let (outgoing, incoming) = (window.notes.subscribe(), gossip.direct());
     let (window, gossip) = (window.clone(), gossip.clone());
     tokio::spawn(async move {
-        // The agent's last note announces its restart, so only the end of `outgoing` ends this task.
+        // This task runs until `outgoing` closes, so that the agent's last note, which announces
+        // its restart, is still sent.
         let others = async {
             tokio::join!(
                 forward(incoming, |(from, bytes)| window.notes.deliver(from, bytes)),
@@ -84,7 +85,8 @@ async fn report_ports(window: &AgentHandle, mut found: watch::Receiver<Vec<Fault
     }
 }
 
-/// This member's faults, except the intended ones. A report keeps a connection to each master open.
+/// This member's faults, except those of suspended services and `Kind::Unselected`. Those are
+/// intended, and reporting any fault keeps a connection to each master open.
 fn own_faults(view: &View) -> Vec<Fault> {
     let own = view
         .members

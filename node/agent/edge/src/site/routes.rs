@@ -24,7 +24,7 @@ pub(crate) fn of(view: &View) -> Routes {
         all.routes
             .extend(plan.published.iter().map(|port| route(seen, port)));
     }
-    // The data plane can be older than its agent.
+    // The data plane can be older than its agent, and would then ignore the routes' rules.
     http::hide_hosts_with_rules(&mut all.http);
     all
 }
@@ -49,7 +49,9 @@ fn http_routes(all: &[ServiceView], service: &ServiceView, port: &HttpPort) -> V
     port.routes(&http::options(&options, &auth.unwrap_or_default()))
 }
 
-/// Makes [`route`] match ports only by name. A guess could lead to a protected port, or approve every request.
+/// Makes [`route`] match ports only by name, without guessing that a port was renamed. A wrong
+/// guess could expose a protected port, or send authentication requests to a port that approves all
+/// of them.
 fn without_renames(service: &ServiceView) -> ServiceView {
     let mut service = service.clone();
     for process in &mut service.processes {
