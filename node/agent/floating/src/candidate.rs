@@ -35,7 +35,7 @@ pub struct Candidate<'a> {
     lan: Option<Arc<(Interface, Arp)>>,
     /// Why the machine cannot hold the address.
     problem: Option<String>,
-    /// A problem stays until then.
+    /// The earliest time at which `problem` is cleared.
     retry_at: Instant,
     is_listed: bool,
     /// The last other machine that used the address.
@@ -253,7 +253,7 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// The problem of an agent for which the election has no room.
+/// The problem to report if `node` is not among the candidates because their limit is reached.
 fn exclusion(peers: &[NodeId], node: NodeId) -> Option<String> {
     let limit = limits::FLOATING_CANDIDATES;
     (peers.len() >= limit && !peers.contains(&node)).then(|| {

@@ -25,7 +25,8 @@ use crate::candidate::Candidate;
 #[derive(Debug)]
 pub struct Floating {
     configured: Option<Ipv4Addr>,
-    /// Agents on loopback addresses may share a host, where only one could listen on the address.
+    /// Whether the proxy listens on the floating address. Agents on loopback addresses do not: they
+    /// may share a host, where only one of them could bind it.
     listens: bool,
     address: watch::Sender<Option<Ipv4Addr>>,
     serving: watch::Sender<Serving>,
@@ -67,7 +68,7 @@ impl Floating {
         }
     }
 
-    /// The proxy's ends.
+    /// The channels that connect the proxy to the election.
     pub fn channels(&self) -> Channels {
         Channels {
             address: self.address.subscribe(),
