@@ -77,7 +77,8 @@ pub struct Route {
     /// Replaces `backends` in a protected route. Version 0.3.0 then sees a route without instances, and answers 503.
     #[prost(string, repeated, tag = "124")]
     pub protected_backends: Vec<String>,
-    /// Replaces both on a host where a route [has rules](Route::has_rules). Version 0.4.0 then answers 503 for that host.
+    /// Replaces `backends` and `protected_backends` on a host where a route
+    /// [has rules](Route::has_rules). Version 0.4.0 then answers 503 for that host.
     #[prost(string, repeated, tag = "150")]
     pub hidden_backends: Vec<String>,
 }
@@ -150,7 +151,8 @@ pub struct Options {
     /// Whether requests are left out of the access log.
     #[prost(bool, tag = "11")]
     pub no_access_log: bool,
-    /// A protected route receives the requests for the longer paths whose priority is not higher.
+    /// If this route is protected, it also takes the requests of the routes below its path that
+    /// have the same or a lower priority.
     #[prost(uint32, optional, tag = "150")]
     pub priority: Option<u32>,
     /// Whether all routes of the host answer 503.

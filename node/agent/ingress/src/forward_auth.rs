@@ -74,7 +74,8 @@ impl Approver {
             matches!(name, "expect" | "trailer") || name.contains(['_', '.'])
         });
         copy.remove(CONTENT_LENGTH);
-        // The service decides by these, and even a trusted proxy may pass on a client's values.
+        // These headers are always overwritten: the authentication service decides by them, and
+        // even a trusted proxy may pass on a client's values.
         copy.insert("x-forwarded-host", head.headers.get(HOST)?.clone());
         for (name, value) in [
             ("x-forwarded-method", head.method.to_string()),

@@ -51,7 +51,8 @@ pub const INGRESS_HALF_CLOSED: Duration = Duration::from_secs(5);
 pub const INGRESS_RESPONSE: Duration = Duration::from_secs(60);
 /// How long an instance may take to accept a connection. Longer: the ingress tries another one.
 pub const INGRESS_CONNECT: Duration = Duration::from_secs(2);
-/// How long a client may have waited for that when it gives up. Longer: the connection counts as failed.
+/// How long a client may have waited for a connection to an instance when it gives up. Longer: the
+/// connection counts as failed.
 pub const INGRESS_CONNECT_ABANDONED: Duration = Duration::from_millis(500);
 /// How long the ingress looks for an instance that accepts a request. Longer: 502.
 pub const INGRESS_ALL_ATTEMPTS: Duration = Duration::from_secs(5);
@@ -63,7 +64,8 @@ pub const INGRESS_REPLAYS: u32 = 2;
 pub const INGRESS_SUSPENSION: Duration = Duration::from_secs(5);
 /// Idle connections to one instance. More: closed.
 pub const INGRESS_POOL: usize = 1024;
-/// How long such a connection is reused. Servers keep theirs for longer, so they do not close one under a request.
+/// How long an idle connection to an instance stays reusable. Servers keep idle connections for
+/// longer, so they do not close one just as a request is sent.
 pub const INGRESS_POOL_IDLE: Duration = Duration::from_secs(1);
 
 const _: () = assert!(INGRESS_HEADER_BYTES <= INGRESS_BUFFER_BYTES);
@@ -98,7 +100,7 @@ pub const ACCESS_LOG_UNUSED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Consecutive failed exchanges after which an instance is reported.
 pub const FAILING_COUNT: u32 = 3;
-/// The least time from the first of them to the latest.
+/// The least time from the first of the [`FAILING_COUNT`] failures to the latest.
 pub const FAILING_AFTER: Duration = Duration::from_secs(10);
 /// The time within which failed connections count once, because one client causes several attempts.
 pub const FAILING_ATTEMPTS: Duration = Duration::from_secs(3);

@@ -99,7 +99,7 @@ pub(crate) fn clean(path: &str) -> Result<String, Refusal> {
     let (mut rest, mut cleaned) = (path.as_bytes(), Vec::with_capacity(path.len()));
     while let Some((byte, tail)) = next_byte(rest) {
         match &rest[..rest.len() - tail.len()] {
-            // The decoded characters after it could form a new escape.
+            // A lone `%` could form a new escape with the decoded characters after it.
             b"%" => return Err(Refusal::Malformed("the path has an invalid escape")),
             b"/" if cleaned.last() == Some(&b'/') => {}
             _ if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => cleaned.push(byte),

@@ -90,7 +90,7 @@ fn strip(prefixes: &[String], head: &mut Parts) -> Result<(), Refusal> {
     let Some((prefix, rest)) = prefixes.iter().map(String::as_str).find_map(found) else {
         return Ok(());
     };
-    // Without `/api`, the path `/api../admin` has such a segment.
+    // Stripping can create a `..` segment, as when `/api` is removed from `/api../admin`.
     paths::refuse_dots(&paths::decode(&rest))?;
     // An authentication service would see `/%2Fadmin`, which an instance may read as `/admin`.
     if !rest.starts_with('/') && paths::after(&rest, "/").is_some() {

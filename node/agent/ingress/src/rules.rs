@@ -155,7 +155,8 @@ impl Rules {
             return Ok(Some(response));
         }
         if is_exempt {
-            // The instance may trust credentials that it takes for checked.
+            // An exempt request skips authentication, but the instance may assume that the ingress
+            // has verified its credentials.
             head.headers.remove(AUTHORIZATION);
         } else if let Some(users) = &policy.users
             && let Some(challenge) =

@@ -37,7 +37,8 @@ pub(crate) struct Table {
     /// The routes that refuse all requests.
     pub problems: Vec<Problem>,
     challenges: Vec<Challenge>,
-    /// By service. Its program may trust them on its unprotected routes too.
+    /// The headers that authentication sets, by service. An instance may trust them on the
+    /// service's unprotected routes too.
     identity_headers: HashMap<String, HashSet<http::HeaderName>>,
     pub proxies: Proxies,
     regexes: Regexes,
@@ -261,7 +262,8 @@ impl Table {
 }
 
 impl Host {
-    /// A priority never takes a request from a route in favour of an open one, so it cannot remove a protection.
+    /// Removes each route that a protected route covers with at least the same priority.
+    /// Unprotected routes never outrank another, so a priority cannot bypass access control.
     fn remove_outranked(&mut self) {
         let ranked = self.targets.iter().filter(|it| it.is_protected);
         let ranked = Vec::from_iter(ranked.filter_map(|it| Some((it.priority?, it.rules.clone()))));

@@ -56,7 +56,8 @@ struct Stream {
     may_pause: bool,
     keeps_trailers: bool,
     pause: Option<Pin<Box<Sleep>>>,
-    /// Polling the body sends `100 Continue` to the client, so it waits for the instance's.
+    /// Waits for the instance's `100 Continue`. The body is not polled before then, because polling
+    /// sends `100 Continue` to the client.
     approval: Option<Pin<Box<Timeout<OwnedNotified>>>>,
     progress: Arc<Progress>,
 }
