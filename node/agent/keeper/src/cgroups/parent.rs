@@ -10,8 +10,9 @@ use crate::cgroups::cgroupfs::{PROCESSES, write};
 use crate::limits;
 use crate::sys::procfs;
 
-/// The same for threads, under cgroups v1. A single-threaded process joins faster through this file: `cgroup.procs`
-/// first blocks the creation and exit of all threads on the host, which takes milliseconds.
+/// Lists the threads of a v1 cgroup. A single-threaded process joins faster through this file:
+/// `cgroup.procs` first blocks the creation and exit of all threads on the host, which takes
+/// milliseconds.
 const THREADS: &str = "tasks";
 /// The file prefixes of the v1 controllers whose cgroups can be reused.
 const REUSABLE: [&str; 5] = ["cgroup", "cpu", "cpuacct", "memory", "pids"];

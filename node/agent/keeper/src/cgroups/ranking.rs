@@ -102,7 +102,8 @@ impl Ranking {
         let host = Host::around(&burstable.cgroup)?;
         let room = Headroom::parse(&procfs::read_small(Path::new("/proc/meminfo"))?)?;
         self.due = Some(now + room.lasts());
-        // A small excess is not the cause, and its kill would not help.
+        // A task that exceeds its reservation by less than the floor is spared: it has not caused
+        // the shortage, and killing it would not help.
         if room.left == 0
             && let Some(key) = self.evict(room.floor)
         {

@@ -114,7 +114,7 @@ fn prepare(directory: &str, layers: u32) -> io::Result<Overlay> {
     let mount = mount_overlay(layers);
     fchdir(&previous)?;
     let (mount, now) = (mount?, inodes(&open_layers(&directory, layers)?)?);
-    // The agent does not wait for this, and may have replaced one of them.
+    // The agent does not wait for this mount, and may have replaced a directory meanwhile.
     match inodes(&before)? == now {
         true => Ok(Overlay { inodes: now, mount }),
         false => Err(io::ErrorKind::NotFound.into()),

@@ -192,7 +192,7 @@ fn create(
             rustix::fs::openat(directory, name, flags, Mode::from_raw_mode(0o644)).map(drop)
         }
     };
-    // On an export, nothing is deleted, and the server chooses the owner.
+    // On an NFS export, no existing entry is replaced, and the server chooses the owner.
     if rustix::fs::fstatfs(directory)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
         return new();
     }
@@ -238,7 +238,7 @@ impl Root {
 
     /// Uses an overlay that was mounted in advance, if its options fit.
     pub fn with_overlay(self, overlay: Option<OwnedFd>) -> Root {
-        // Those are always mounted `nosuid` and `volatile`.
+        // An overlay that was mounted in advance is always `nosuid` and `volatile`.
         let overlay = overlay.filter(|_| self.is_nosuid && !self.is_kept);
         Root { overlay, ..self }
     }
@@ -464,7 +464,7 @@ fn refuse_linked_mount_points(root: &OwnedFd) -> Result<(), Errno> {
 fn make_read_only(root: &OwnedFd, except: &[Target]) -> Result<(), Errno> {
     for target in except {
         match target.find(root) {
-            // A mount above it hides it.
+            // Another mount hides this path.
             Err(Errno::NOENT) => {}
             Err(error) => return Err(error),
             Ok(target) => attach(&rustix::mount::open_tree(&target, c"", CLONE)?, &target)?,

@@ -58,7 +58,7 @@ pub fn legacy_filter_table() -> io::Result<Vec<u8>> {
         let length = u16::from_ne_bytes([entry[NEXT_OFFSET], entry[NEXT_OFFSET + 1]]);
         at += usize::from(length).max(COUNTERS.end);
     }
-    // The offsets of the built-in chains are only there.
+    // Only `info` has the offsets of the built-in chains.
     table.extend(info);
     Ok(table)
 }

@@ -47,7 +47,8 @@ impl Leftovers {
                 };
                 census.followers(family, leaders)
             });
-            // Such a task may have ended long ago, and its session id may have been reused.
+            // A task of an earlier keeper is matched by its tag only: it may have ended long ago,
+            // and its session id may have been reused.
             let inherited = inherited.iter();
             let inherited =
                 inherited.flat_map(|(key, leader)| census.tagged(key, *leader, leaders));

@@ -122,7 +122,8 @@ impl Termination {
         }
         if !std::mem::replace(&mut self.signalled, true) {
             match self.stop_signal.and_then(signals::signal) {
-                // As under Docker: the signal may mean something else to the other processes.
+                // As under Docker, only the first process gets a custom stop signal, which may mean
+                // something else to the others.
                 Some(signal) if self.state == Leader::Running => self.leader.signal(signal),
                 signal => self.signal(signal.unwrap_or(Signal::TERM)),
             }
