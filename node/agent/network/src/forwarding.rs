@@ -14,7 +14,8 @@ use super::tools::run;
 const TABLE: &str = "shoal_forwarding";
 const ENABLED: &str = "/proc/sys/net/ipv4/ip_forward";
 const INTERFACES: &str = "/proc/sys/net/ipv4/conf";
-/// A number that the kernel only stores. Unlike a table, it survives a firewall reload.
+/// The sysctl in which [`MARK`] records that an agent turned forwarding on. The kernel only stores
+/// its value. Unlike an nftables table, it survives a firewall reload.
 const TAG: &str = "/proc/sys/net/ipv4/conf/lo/tag";
 const MARK: &str = "7946";
 

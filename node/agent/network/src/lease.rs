@@ -25,7 +25,8 @@ pub struct Lease {
     pub tasks: Vec<TaskKey>,
     /// The name of the namespace.
     pub space: String,
-    /// For the router, its address and the prefix length of the private range.
+    /// The task's hostname. The router's lease uses this field for its address and the prefix
+    /// length of the private range.
     pub hostname: String,
     /// In the order of the task's networks. Each is persisted before it is created.
     pub parts: Vec<Part>,

@@ -37,11 +37,13 @@ pub const ROUTER_CHECK: Duration = Duration::from_secs(3);
 pub const RANGE_CHECK: Duration = Duration::from_secs(30);
 /// How long a task on a private network waits for the agent's subnet. Longer: it fails. Ours.
 pub const SUBNET_WAIT: Duration = Duration::from_secs(60);
-/// How long it waits for names that are as new as its launch. Longer: it starts with the known names. Ours.
+/// How long a starting task waits for a name table that is as new as its launch. Longer: it starts
+/// with the known names. Ours.
 pub const TABLE_WAIT: Duration = Duration::from_secs(5);
-/// How long it waits for the data plane's DNS server. Longer: it fails. Ours.
+/// How long a starting task waits for the data plane's DNS server. Longer: it fails. Ours.
 pub const DATA_PLANE_WAIT: Duration = Duration::from_secs(30);
-/// How long it waits for the first handshakes of new tunnels. Longer: it starts. Ours.
+/// How long a starting task waits for the first handshakes of new tunnels. Longer: it starts
+/// anyway. Ours.
 pub const HANDSHAKE_WAIT: Duration = Duration::from_secs(2);
 /// How often a waiting task checks those conditions. Ours.
 pub const ATTACH_POLL: Duration = Duration::from_millis(10);
@@ -69,7 +71,8 @@ pub const OWN_SERVER_QUERIES: usize = FORWARDED_QUERIES / 4;
 pub const PROBE_CONNECT: Duration = Duration::from_secs(2);
 /// Checks of the router in which a tunnel has sent data and received none, before it is probed.
 pub const SILENT_CHECKS: u32 = 5;
-/// Such tunnels that one check probes. More: they are reported when their sessions have expired. Ours.
+/// Tunnels with unanswered data that one check probes. More: they are reported when their sessions
+/// have expired. Ours.
 pub const SILENT_PROBES: usize = 128;
 /// Checks of the router from the probe of one idle tunnel to that of the next. Ours.
 pub const IDLE_TUNNEL_CHECKS: u64 = 3;
@@ -93,7 +96,7 @@ pub const HANDSHAKE_PORTS: usize = 4096;
 pub const HANDSHAKE_SLACK: Duration = Duration::from_millis(500);
 /// Checks of the router that find a new failed connection to a port, before it is reported. Ours.
 pub const REFUSED_COUNT: u32 = 3;
-/// The least time from the first of those connections to the latest. Ours.
+/// The least time from the first of the [`REFUSED_COUNT`] failures to the latest. Ours.
 pub const REFUSED_AFTER: Duration = Duration::from_secs(10);
 /// How long a ready instance may take to open a port. Ours: without a health check, it is ready before it listens.
 pub const LISTEN_GRACE: Duration = Duration::from_secs(30);

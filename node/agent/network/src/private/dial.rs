@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::settings::Subnet;
 use crate::{Networks, limits, space};
 
-/// A data plane process serves one agent.
+/// The agent's router. It can be global, because a data plane process serves only one agent.
 pub(super) static ROUTER: RwLock<Option<Entrance>> = RwLock::new(None);
 
 /// The way into the private range.

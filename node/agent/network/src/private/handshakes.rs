@@ -130,7 +130,7 @@ impl Handshakes {
         let services = BTreeSet::from_iter(table.services.iter().map(|it| &it.id));
         self.listened.retain(|id, _| services.contains(id));
         let (mut known, mut errors) = (std::mem::take(&mut self.instances), BTreeMap::new());
-        // The name of a job has no slash.
+        // Only services are checked. Their ids start with a slash, and job names do not.
         let is_judged = |it: &&Task| {
             it.is_ready && subnet.contains(it.address.into()) && it.service.starts_with('/')
         };

@@ -1,4 +1,5 @@
-//! Combines the masters' table with the agent's own tasks. The table lags, so the agent decides about its subnet.
+//! Combines the masters' table with the agent's own tasks. The table lags, so within the agent's
+//! subnet its own tasks take precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -3,7 +3,7 @@
 /// The desired state. The default turns everything off.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Config {
-    /// Changes with the other fields, and returns in the [`Status`].
+    /// Changes whenever another field does. The data plane echoes it in its [`Status`].
     #[prost(uint64, tag = "1")]
     pub revision: u64,
     /// The path of the router's namespace.
@@ -80,7 +80,7 @@ pub struct Client {
 /// The actual state.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Status {
-    /// That of the last [`Config`].
+    /// The revision of the last [`Config`].
     #[prost(uint64, tag = "1")]
     pub revision: u64,
     /// Why the DNS server does not run; empty if it does.

@@ -21,7 +21,7 @@ pub struct Reachability {
     round: u64,
 }
 
-/// The table's data about such a peer.
+/// What the masters' table says about a peer that shares a network with this agent.
 #[derive(Clone, Copy, Debug)]
 pub struct Neighbour {
     pub node: NodeId,
@@ -54,7 +54,8 @@ impl Reachability {
         lost.map(|(router, _)| *router).collect()
     }
 
-    /// The subnets that new connections should avoid. Gossip and one probe suffice, because that resets nothing.
+    /// The subnets that new connections should avoid. Avoiding a peer resets no connection, so one
+    /// missed probe is enough if gossip also reports the peer as absent.
     pub fn avoided(&self) -> Vec<Subnet> {
         let all = self.peers.values();
         let avoided = all.filter(|(_, it)| it.is_lost() || (it.is_absent && it.misses > 0));
@@ -113,8 +114,9 @@ impl Reachability {
         due.into_iter().take(PEER_PROBES).map(|it| it.2).collect()
     }
 
-    /// Records the result of a probe, and returns whether the router may have to change. Traffic excuses a lost probe,
-    /// but only an answer brings a peer back.
+    /// Records the result of a probe, and returns whether the router may have to change. An
+    /// unanswered probe is no miss if the peer has sent traffic. A peer that is already lost
+    /// recovers only by answering a probe.
     pub fn record(&mut self, tunnel: &PeerStatus, has_answered: bool) -> bool {
         let Some((_, peer)) = self.peers.get_mut(&Ipv4Addr::from(tunnel.address)) else {
             return false;

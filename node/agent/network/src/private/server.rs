@@ -14,7 +14,7 @@ use crate::forwarder::Forwarder;
 use crate::resolver::DNS_PORT;
 use crate::space;
 
-/// Serves one router.
+/// The DNS server and the WireGuard tunnel of one agent's router.
 #[derive(Default)]
 pub struct Server {
     config: watch::Sender<Config>,
