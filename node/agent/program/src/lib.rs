@@ -48,7 +48,7 @@ fn protect(held: &OnceLock<Option<OwnedFd>>, program: &Path) -> PathBuf {
 
 fn complain(error: &io::Error) {
     match error.kind() {
-        // Such an agent cannot run images, so all its tasks see the host's files anyway.
+        // An agent that cannot mount runs no images, so its tasks see the host's files anyway.
         ErrorKind::PermissionDenied | ErrorKind::Unsupported => {
             tracing::debug!(%error, "the shoal binary is not on a private read-only mount");
         }
