@@ -163,7 +163,8 @@ fn instances_on(agents: &FailedAgents, settings: &Settings, config: &Config) -> 
     agents.instances(&config.routes, hosts, networks.table.as_ref())
 }
 
-/// Also removes the unused ports from `status`, so that they are no faults of a site.
+/// Reports the instances that this agent cannot forward to. Also removes the ports that have never
+/// had a listener from `status`, so that they do not count as faults of a site.
 fn report_paths(settings: &Settings, paths: &mut Paths, config: &mut Config, status: &mut Status) {
     let (ingress_config, ingress) = &settings.ingress.dataplane;
     if let Some(ingress) = &*ingress.borrow() {

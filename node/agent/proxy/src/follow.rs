@@ -106,7 +106,7 @@ fn legacy_streams(request: &FeedRequest) -> Vec<LegacyStream> {
     network.network = rest.network.take();
     forwarding.forwarding = rest.forwarding.take();
     floating.floating = rest.floating.take();
-    // Such a master ignores them, so they are not worth a connection.
+    // A master without the feed ignores these fields, so they must not cause a connection.
     rest.databases.clear();
     rest.failed_neighbours.clear();
     let reports = [rest, network, forwarding, floating]

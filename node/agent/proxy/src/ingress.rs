@@ -65,7 +65,8 @@ impl Channels {
                     access_logs: Files::of(directory).absolute(),
                     ..it
                 });
-                // A confined agent gets no routes from masters, so it cannot know whether the ingress is enabled.
+                // An agent that is confined to a site gets no routes from masters, and so no
+                // `ingress_enabled`. It asks for the setup whenever its site has HTTP routes.
                 want.send_replace(
                     config.is_some()
                         || cluster.borrow().ingress_enabled

@@ -35,7 +35,7 @@ pub struct Config {
     /// The IP addresses for the routes that name none.
     #[prost(string, repeated, tag = "2")]
     pub addresses: Vec<String>,
-    /// One more, on which the agent listens even while the machine lacks it.
+    /// The floating address, on which the agent listens even while the machine lacks it.
     #[prost(fixed32, optional, tag = "55")]
     pub floating: Option<u32>,
     /// The instances to probe until they accept, each as `HOST:PORT`.

@@ -36,7 +36,7 @@ enum Name {
     Route(String, String),
 }
 
-/// The best that a path has done.
+/// The strongest evidence so far that a path works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum History {
     #[default]
@@ -95,7 +95,7 @@ impl Paths {
                 }
             }
             if is_in_doubt {
-                // The clients of the other paths may all use other agents.
+                // Probes the service's other paths, because their clients may all use other agents.
                 let firsts = paths.iter().filter_map(|it| it.addresses.first());
                 let others = firsts.filter(|it| !self.suspected.contains(*it));
                 config.probed.extend(others.cloned());

@@ -119,7 +119,7 @@ pub struct Greeting {
     /// Present if it holds a floating address, or cannot.
     #[prost(message, optional, tag = "55")]
     pub floating: Option<FloatingReport>,
-    /// Its faults as a member of a site. They count for as long, too.
+    /// The agent's faults as a member of a site. They count while the connection is open.
     #[prost(message, repeated, tag = "50")]
     pub faults: Vec<shoal_site::fault::Fault>,
     /// The services with an instance to which it cannot forward clients. Their port is 0.

@@ -53,7 +53,7 @@ struct Entrance {
 }
 
 impl Entrances {
-    /// Those of the routes of a `site`, on an agent that publishes `config`.
+    /// The ports and ingress routes of a `site`, on an agent that publishes `config`.
     pub fn of(site: &Routes, config: &Config, runs_ingress: bool) -> Entrances {
         let ports = site.routes.iter().map(|route| {
             let own = config
@@ -96,7 +96,8 @@ impl Entrances {
         )
     }
 
-    /// The first fault of each, given the sockets that failed and the results of the probes.
+    /// The first fault of each port and ingress route, given the sockets that failed and the
+    /// results of the probes.
     pub fn faults(
         &self,
         failures: &[Failure],

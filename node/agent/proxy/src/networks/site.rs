@@ -49,7 +49,7 @@ fn task(table: &Table, service: &ServiceView, process: &ProcessView) -> Option<T
         table.peer(process.node)?.subnet,
     );
     let planned = table.tasks.iter().find(|it| it.id == process.task);
-    // A stored plan may still list the predecessor.
+    // A stored plan may still list the task that this one has replaced.
     let inherits = service.wanted == 1 && !process.is_standby;
     let planned = planned.or_else(|| table.sole_instance(&service.id).filter(|_| inherits));
     let networks = table
