@@ -244,7 +244,8 @@ impl Housekeeper {
                 own.enforce(&running);
             }
             drop(permit);
-            // This job rotates through the blocking threads and keeps them alive. They have no idle hook.
+            // These rounds keep the blocking threads alive, and those have no idle hook that would
+            // trim their heaps.
             shoal_keeper::trim_heap();
         });
     }
@@ -281,7 +282,7 @@ impl Housekeeper {
         let deleted_open = quota::deleted_open(&groups, &self.sandboxes.root);
         for one in running {
             if let Some((quota, used)) = quota::excess(&self.sandboxes, one, &deleted_open) {
-                // With this layer, its replacement would exceed the quota too.
+                // Drops the writable layer, or the task's replacement would exceed the quota too.
                 self.images.unkeep(one.container);
                 self.report(Input::DiskExceeded {
                     task: one.task.key.clone(),

@@ -68,7 +68,8 @@ impl SiteChannels {
         }
     }
 
-    /// The other ends. `events` is the queue of the agent's inputs.
+    /// The view's receiver and the [`Notes`] for these channels. `events` is the queue of the
+    /// agent's inputs.
     pub fn ends(&self, events: mpsc::Sender<Input>) -> (watch::Receiver<Option<Arc<View>>>, Notes) {
         let outgoing = self.outgoing.downgrade();
         let notes = Notes {

@@ -44,7 +44,8 @@ pub(crate) async fn connect(
                 (Host::at(addresses.copied().collect()), port)
             }
         };
-        // If the process is gone, the socket opens in the host's network, where a container's port is another's.
+        // If the process is gone, the socket opens in the host's network namespace, where an
+        // unrelated program may listen on the container's port.
         let is_confined = || address == TaskAddress::Host(port) || has_own_network(pid);
         if !is_confined() {
             return Err(not_running());

@@ -75,7 +75,7 @@ pub fn adjust(groups: &[Group]) {
         for group in groups {
             let folder = scope::locate(Path::new(&group.folder));
             let values = group.values.iter().chain(&group.later);
-            // A running command may have switched the group kill off.
+            // Skips `memory.oom.group`, which is off while a command runs in the task.
             for (file, value) in values.filter(|(file, _)| file != "memory.oom.group") {
                 let path = folder.join(file);
                 let number = |text: &str| match text.trim() {
@@ -204,7 +204,7 @@ impl Controller {
         if self.unified {
             let enable = format!("+{}", cgroups::unified_name(self.control.controller()));
             if matches!(self.control, Control::IoAccounting | Control::DiskWeight(_)) {
-                // systemd switches it off for all groups while none uses it.
+                // systemd disables the `io` controller for all cgroups while no unit uses it.
                 values.push(("../cgroup.subtree_control", enable.clone()));
             }
             values.push(("cgroup.subtree_control", enable));

@@ -63,7 +63,8 @@ impl Launcher {
     }
 }
 
-/// Puts the sandbox of a task's release in place. Returns whether its files must be fetched, if that follows from it.
+/// Puts the sandbox of a task's release in place. Returns whether its files must be fetched, or
+/// `None` if the choice of sandbox does not decide that.
 ///
 /// # Errors
 /// An I/O error. The next start completes an interrupted exchange.

@@ -517,7 +517,8 @@ impl Driver {
     fn sweep(&self) {
         let known: BTreeSet<ContainerId> = self.agent.tasks().map(|(_, _, c)| c).collect();
         let (view, tasks) = (self.agent.site(), self.agent.running_tasks());
-        // These may have to start without a registry, and have no root file system between two processes.
+        // Keeps the images of standbys and of tasks that restart locally. They may have to start
+        // without a registry, and no root file system holds their image between two processes.
         let tasks = tasks.map(|(task, ..)| &**task);
         let local =
             tasks.filter(|task| task.spec.is_standby() || task.spec.restart_policy().is_some());

@@ -44,7 +44,7 @@ pub struct Checks {
 #[derive(Debug, Default)]
 struct CheckState {
     image: OnceCell<ImageHealth>,
-    /// This condition and the next are logged once until they clear.
+    /// `fallback` and `skipped` are each logged once, until the condition clears.
     fallback: AtomicBool,
     skipped: AtomicBool,
 }
@@ -217,7 +217,8 @@ pub(crate) async fn run(
     Ok(report)
 }
 
-/// Lets a post-start hook leave a daemon, and keeps the command of a container from running on the host.
+/// Lets the children of a post-start hook outlive it. Fails for a container without an `entry`,
+/// because its command would otherwise run on the host.
 fn complete_entry(
     entry: Option<&mut Entry>,
     task: &TaskSpec,

@@ -107,7 +107,7 @@ impl Isolation {
                 .map_or(spec.image().is_some(), |it| it != Ipc::Host),
         });
         let (name, allowed) = (&sysctl.name, &self.host_access.sysctls);
-        // The task has other interfaces than the host.
+        // A per-interface sysctl cannot be looked up on the host, whose interfaces differ.
         let is_of_interface = name.contains(".conf.") || name.contains(".neigh.");
         if !is_own {
             Err("the task shares its namespace with the host; set `network` or `ipc`")

@@ -50,7 +50,7 @@ pub fn check(ipc: Option<Ipc>, isolators: &IsolatorSet) -> Result<(), String> {
 }
 
 impl IpcSpaces {
-    /// Finds those that an earlier run of the agent has left.
+    /// Recovers the pod namespaces that an earlier run of the agent has left.
     pub fn of(node: NodeId) -> IpcSpaces {
         let home = Path::new("/run/shoal-ipc").join(node.to_string());
         let list = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
@@ -63,7 +63,8 @@ impl IpcSpaces {
         IpcSpaces { home, members }
     }
 
-    /// The namespace of a task, if it needs another than usual. Its `/dev/shm` goes before the other `fixtures`.
+    /// The IPC namespace of a task, or `None` for the default. Inserts the task's `/dev/shm` before
+    /// the other `fixtures`.
     ///
     /// # Errors
     /// The agent does not allow the task's mode, or cannot provide it.

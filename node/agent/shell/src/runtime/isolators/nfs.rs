@@ -53,7 +53,7 @@ struct Mount {
 }
 
 impl NfsMounts {
-    /// Adopts those that an earlier run of the agent has left.
+    /// Adopts the NFS mounts that an earlier run of the agent has left.
     pub(crate) fn of(node: NodeId) -> Arc<NfsMounts> {
         let mounts = Arc::new(NfsMounts {
             home: Path::new("/run/shoal-nfs").join(node.to_string()),
@@ -114,7 +114,7 @@ impl NfsMounts {
         wanted: &NfsMount,
         cancel: &Cancel,
     ) -> io::Result<PathBuf> {
-        // Otherwise each retry would leave a blocked thread behind.
+        // Fails at once for a silent server, or each retry would leave a blocked thread behind.
         if lock(&self.all)
             .iter()
             .any(|it| *it.export == *wanted.export && it.is_silent.load(SeqCst))

@@ -18,7 +18,8 @@ const BUILT_IN: [&str; 4] = [
     shoal_api::site::PINS_FRAMEWORK,
 ];
 
-/// Reads the host's files for a user that only an image has, because the image chooses that user's ids freely.
+/// The ids with which the host's files are read for a user that only an image has. That user's own
+/// ids are not trusted, because the image chooses them freely.
 pub(crate) const NOBODY: &str = "65534:65534";
 
 /// What an agent does with the user of a task.

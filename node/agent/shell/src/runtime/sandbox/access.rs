@@ -54,7 +54,8 @@ fn open_data(data: &Path, new_mode: u32) -> io::Result<()> {
     create(data, new_mode)?;
     let (agent, before) = (data.join("agent"), mode(data)?);
     create(&agent, 0o755)?;
-    // A class of users that could not enter the directory gains nothing but the way to the sandboxes.
+    // If the group or other users could not enter the directory before, they lose access to its
+    // entries, so that they gain only the path to the sandboxes.
     let classes = [0o070, 0o007].into_iter();
     let excluded: u32 = classes.filter(|class| before & class & SEARCH == 0).sum();
     close_entries(data, &["agent"], excluded)?;

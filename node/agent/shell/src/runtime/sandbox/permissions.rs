@@ -226,7 +226,8 @@ pub(crate) fn admit(directory: &Path, uid: u32, grant: Grant) -> Result<(), Erro
         let mut acl = Acl::read(directory, found.mode())?;
         acl.set(USER, uid, bits);
         match acl.write(directory) {
-            // Without this, no pod with a shared directory could run as a user on such a file system.
+            // Falls back to mode bits. Otherwise a pod with a shared directory could run only as
+            // root on a file system without ACLs.
             Err(Errno::OPNOTSUPP) if grant == Grant::Search => {
                 tracing::warn!(directory = %directory.display(),
                     "the file system has no POSIX ACLs: other users can read the shared directories of this pod");

@@ -184,7 +184,8 @@ impl VolumeTrash {
         Ok(replaced)
     }
 
-    /// Makes the final pass of a fence the contents of volumes, all together. Repeating it changes nothing.
+    /// Replaces the contents of all `targets` with the result of the final copy pass of the attempt
+    /// `fence`. It is idempotent.
     ///
     /// # Errors
     /// The fence is superseded or has no final pass, a task uses a volume, or I/O fails. No data was lost.
@@ -227,7 +228,8 @@ impl VolumeTrash {
             self.sandboxes.known().check(directory)?;
             super::sandbox::tombstones::check(&self.sandboxes.root, directory)?;
         }
-        // A volume has no directory before its first use. But neither has one whose disk is not mounted.
+        // A missing directory may be that of an unused volume, or of a disk that is not mounted. So
+        // another volume must exist on the same disk.
         let is_mounted = |disk: &Option<PathBuf>| {
             volumes
                 .iter()

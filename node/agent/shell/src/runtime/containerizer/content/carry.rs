@@ -164,10 +164,11 @@ impl Launcher {
                 "cannot carry data over, because the previous container still runs".to_owned(),
             );
         }
-        // A directory replaces everything below it.
+        // Parents come first, because copying a directory back replaces everything below it.
         others.sort_by_key(|it| &it.at);
         for mount @ NamedMount { name, at, .. } in others {
-            // If another volume replaces this one, it is filled from the source below.
+            // If another volume now has this path, the data returns to `source`, from which that
+            // volume is filled afterwards.
             let target = source
                 .clone()
                 .filter(|_| mounted.iter().any(|it| it.at == *at));
@@ -211,7 +212,7 @@ impl Launcher {
             .iter()
             .any(|it| it.at == mount.at && it.no_copy);
         match fs::read_link(carry_marker(&volume)) {
-            // The image's own files give way to the data of another container.
+            // The volume holds only the image's files, so this container's data may replace them.
             Ok(other) if other.starts_with(UNCHANGED) && directory.is_changed() => {
                 fs::remove_file(carry_marker(&volume))?;
             }
@@ -233,7 +234,8 @@ impl Launcher {
             .copy(&partial, cancel)
             .and_then(|()| shoal_disk::sync_tree(&partial));
         copied.inspect_err(|_| drop(remove_tree(&partial)))?;
-        // These are the files of an earlier attempt, or of another user of the volume that has started first.
+        // Existing files go to the trash. They are from an earlier attempt, or from another task
+        // that uses the volume and has started first.
         if !is_empty || replaced.exists() {
             fs::create_dir_all(&replaced)?;
             named::move_entries(&volume, &replaced)?;

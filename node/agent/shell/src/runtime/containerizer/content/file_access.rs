@@ -28,7 +28,8 @@ impl FileAccess {
     }
 }
 
-/// A name is that of the image, because an entrypoint switches to a user of the image.
+/// Resolves an owner. For a task with an image, the name is looked up in the image, because its
+/// entrypoint switches to a user of the image.
 fn find(name: &str, task: &Assignment, context: &AgentContext) -> Result<Option<Identity>, String> {
     let found = if docker::of(context, task).is_some() {
         let numeric = shoal_agent::image::find_user(name, "", "");

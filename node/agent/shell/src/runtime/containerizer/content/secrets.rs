@@ -55,7 +55,7 @@ impl AgentContext {
         cancel: &Cancel,
     ) -> Result<Resolved<'a>, String> {
         let spec = &*task.spec;
-        // A lane starts too many tasks for a line each.
+        // Lane tasks are too numerous to log this for each.
         if self.secrets.is_some() && spec.lane_task().is_none() {
             for secret in spec.secrets().filter(|it| self.isolation.is_local(it)) {
                 tracing::info!(task = %task.key, secret = %secret.name, "using the file in secrets_dir; `shoal secret set` does not change it");
@@ -245,7 +245,8 @@ impl Isolation {
         secret.kv_path().is_none() && self.has_secret(&secret.name)
     }
 
-    /// Whether `secrets_dir` claims a name. A file that cannot be used still does, so that no other value replaces it.
+    /// Whether `secrets_dir` has a file for this name. An unusable file counts too, so that the
+    /// task does not silently get a cluster secret instead.
     fn has_secret(&self, name: &str) -> bool {
         let (Some(directory), Ok(name)) = (&self.secrets, inside(name)) else {
             return false;

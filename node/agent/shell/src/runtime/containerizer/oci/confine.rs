@@ -214,7 +214,8 @@ impl Container<'_> {
         Ok(())
     }
 
-    /// Docker lets a container create any node. The agent opens files in sandboxes as root, so these rules do not.
+    /// The devices that the container may use. Unlike under Docker, it cannot create arbitrary
+    /// device nodes, because the agent opens files in sandboxes as root.
     fn device_rules(&self, seclusion: &Seclusion) -> io::Result<Vec<DeviceRule>> {
         let rule = |(major, minor)| DeviceRule {
             is_block: false,
@@ -275,7 +276,7 @@ pub(super) fn complete_user(
     // A Docker daemon resolves the groups itself.
     let Some(root) = root else { return Ok(user) };
     if settings.confined && user.is_none() {
-        // It must not inherit the agent's groups.
+        // An explicit root user keeps the container from inheriting the agent's groups.
         user = Some(super::container_user::ids(context.images.user(root, "0")?));
     }
     for name in settings.groups {

@@ -195,7 +195,7 @@ fn choose_user(
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
     let (run_as, settings) = (&context.isolation.run_as, task.spec.settings());
-    // The agent's `default_user` does not hide that the image wants root.
+    // With `non_root`, the agent's `default_user` must not mask an image that runs as root.
     let own = own.filter(|_| !settings.non_root);
     if let Some(name) = run_as.image_user(task) {
         return container_user::find(name, context, root).map(Some);
@@ -331,7 +331,7 @@ fn finish(
     if settings.docker_rules {
         except.extend(super::docker_mounts::scratch_in_layer(parts, view.sandbox));
     }
-    // It may be inside a mount.
+    // The working directory comes after the mounts, because it may be inside one.
     parts.extend(settings.working_dir.and_then(working_directory));
     if settings.read_only {
         parts.push(Part::ReadOnly { except });

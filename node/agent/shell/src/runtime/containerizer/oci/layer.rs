@@ -33,8 +33,9 @@ pub(crate) fn owner(task: &Assignment) -> String {
     }
 }
 
-/// The owner and the instance of a Compose container without a kept layer. An update can make it crash before its gate
-/// asks for its data, for example by restarting its database.
+/// The owner and the instance number of a Compose container whose writable layer is not kept, but
+/// may be needed for a carry-over. An update can crash the container before it asks the agent to
+/// hold that data, for example by restarting the container's database.
 pub(crate) fn possible_source(task: &Assignment) -> Option<(String, u64)> {
     let settings = task.spec.settings();
     let id =
@@ -72,7 +73,8 @@ pub(crate) fn provide(
     let (task, container) = (&*spawn.assignment, spawn.container);
     let (layer, own) = (task.spec.settings().kept_layer, images.kept(container));
     let failed = |error| format!("cannot keep the container's writable layer: {error}");
-    // A carry-over has labelled the root of a task that was launched without a kept layer.
+    // A carry-over may have labelled this root as its source, even if the task was launched without
+    // a kept layer.
     let held = own
         .as_ref()
         .map(|it| it.label.clone())

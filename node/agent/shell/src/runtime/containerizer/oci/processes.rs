@@ -36,7 +36,7 @@ pub(crate) fn configure(
     };
     limit(&settings, &mut confinement.groups)?;
     if settings.init {
-        // Only the first process receives a signal that is named.
+        // With an explicit stop signal, the keeper signals only the init process.
         runtime.stop_signal.get_or_insert(libc::SIGTERM as u8);
     }
     if settings.host_pid || settings.pod_pid {
