@@ -46,7 +46,7 @@ struct Segment {
     /// The offset of the first undelivered frame.
     start: u64,
     end: u64,
-    /// The lines between the two.
+    /// The number of lines from `start` to `end`.
     lines: u64,
     is_synced: bool,
 }

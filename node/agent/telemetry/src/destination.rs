@@ -146,7 +146,7 @@ impl Destination {
     fn encode<P: Protocol>(&self) -> std::io::Result<(Vec<u8>, u64, bool)> {
         let (mut records, has_more) = self.buffer().batch(P::BATCH_LINES)?;
         if records.is_empty() {
-            // No later success would end the failure of a batch that was lost.
+            // Clears the failure if its batch was dropped, because no retry is left to succeed.
             self.buffer().health.succeed(0);
         }
         let (now, mut lines) = (Time::now(), 0);

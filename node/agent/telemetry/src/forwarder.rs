@@ -149,7 +149,8 @@ async fn collect(mut collector: Collector, destinations: Vec<Arc<Destination>>) 
             checkpoint = Instant::now();
         }
         let round = blocking(move || {
-            // On a full disk, positions can be saved only while nothing waits in memory. That is likeliest now.
+            // On a full disk, positions can be saved only while no frame waits in memory. That is
+            // likeliest before new lines are collected.
             let synced = if is_due {
                 collector.checkpoint(&destinations)
             } else {
