@@ -122,7 +122,7 @@ impl Copies {
         let (mut stages, replicas) = self.open(target)?;
         let received = pass::receive(&replicas, total, from, report);
         if received.as_ref().is_err_and(shoal_durable::is_full) {
-            // The agent's tasks need the space more than the next attempt does.
+            // Frees the space on a full disk: tasks need it more than a resumed copy does.
             replicas
                 .iter()
                 .try_for_each(|replica| snapshots::discard(&replica.0))?;
@@ -148,7 +148,8 @@ impl Copies {
         Ok(progress)
     }
 
-    /// Calls `rename` with the result of a fence's final pass for each volume. It lacks those that an earlier call has renamed.
+    /// Calls `rename` with each volume's tree from the final pass of the attempt `fence`. A tree
+    /// that an earlier call has renamed is `None`.
     pub fn install(
         &self,
         fence: Fence,

@@ -102,7 +102,8 @@ impl Pool {
         self.file.set_modified(metadata.modified()? - fraction)
     }
 
-    /// Returns the free pages to the file system. During a pass, this is left to the end of that snapshot.
+    /// Returns the free pages to the file system. Does nothing while a pass holds the lock, because
+    /// its snapshot reclaims them when it ends.
     pub fn reclaim(self) -> io::Result<()> {
         if self.file.try_lock().is_err() {
             return Ok(());
@@ -151,7 +152,8 @@ impl Pool {
         let own = self.file.metadata()?;
         let (mut used, mut seen, mut links) = (Vec::new(), BTreeSet::new(), 0);
         for replica in replicas_like(&self.directory)? {
-            // The root comes first: if a commit has renamed the replica, its link must not count.
+            // Reads the root before the link. If a commit renames the replica in between, the link
+            // is then missing and the replica is not counted.
             let root = unless_lost(Root::read(&replica));
             let link = if_present(fs::metadata(replica.join(POOL)))?;
             if link.is_none_or(|it| (it.dev(), it.ino()) != (own.dev(), own.ino())) {

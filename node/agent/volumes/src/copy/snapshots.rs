@@ -99,7 +99,7 @@ impl Snapshots {
         create_private_directory(&self.0)?;
         let directory = self.directory(&new.about.id)?;
         rename(work, &directory)?;
-        // Later passes have replaced blocks of earlier ones.
+        // Frees the blocks of earlier passes that later passes have replaced.
         for path in &new.about.paths {
             reclaim(Pool::open(&replica(&directory, path).0));
         }

@@ -303,7 +303,7 @@ impl Trash {
         lock(&self.sizes).insert(id.to_owned(), size_bytes);
         let planned = entry.deleted.saturating_add(self.retention.as_secs());
         let actual = now().saturating_add(self.remaining(id).as_secs());
-        // The two differ after the agent was down or the clock has jumped.
+        // The expiry times differ after the agent was down or the clock has jumped.
         let is_on_plan = planned.abs_diff(actual) < limits::EXPIRY_SLACK.as_secs();
         let entry = Entry {
             id: id.to_owned(),
@@ -432,7 +432,7 @@ impl Claim {
     /// Removes an entry that has no data.
     fn remove_remains(&self) -> io::Result<()> {
         if let Some(remote) = self.trash.remote(&self.id) {
-            // The data of a disk that is not mounted returns with it.
+            // Keeps the entry while its disk is not mounted, because the data may still be there.
             if !remote.parent().is_some_and(Path::is_dir) {
                 return Ok(());
             }
