@@ -41,7 +41,7 @@ struct Round {
     since: Instant,
     tokens: BTreeMap<Token, Key>,
     listeners: Vec<Socket>,
-    /// Takes the responders' echoes.
+    /// The socket that sent the requests. It stays open to absorb the peers' probe replies.
     _sender: UdpSocket,
 }
 
@@ -102,7 +102,8 @@ impl DialBacks {
         self.results.insert(key, outcome);
     }
 
-    /// Returns the tokens of peers. One whose packets come from another endpoint than its own is behind NAT.
+    /// Sends each peer's token back outside the tunnel. Skips a peer whose packets come from
+    /// another endpoint than its configured one, because that peer is behind NAT.
     pub fn answer(&self, peers: &BTreeMap<Key, Peer>, observed: &BTreeMap<Key, Observed>) {
         let requests = self.requests.take();
         for (key, peer) in peers {

@@ -12,9 +12,10 @@ pub const MTU_MIN: u32 = 576;
 pub const MTU_MAX: u32 = 9000;
 /// The interval at which the device is compared with its configuration.
 pub const RECONCILE: Duration = Duration::from_secs(5);
-/// The same interval during the first [`FAST_RETRIES`] failures in a row.
+/// Replaces [`RECONCILE`] during the first [`FAST_RETRIES`] failures in a row.
 pub const RETRY: Duration = Duration::from_millis(50);
-/// Covers the time in which a previous process releases the device and the ports.
+/// Failures that are retried after [`RETRY`]: enough for a previous process to release the device
+/// and the ports.
 pub const FAST_RETRIES: u32 = 200;
 /// The keepalive interval. Many NAT gateways forget a UDP flow after 30 s.
 pub const KEEPALIVE_SECONDS: u16 = 25;
@@ -30,7 +31,7 @@ pub const DIAL_BACK_VALID: Duration = Duration::from_secs(3600);
 pub const SESSION: Duration = Duration::from_secs(180);
 /// From this age of a user-space session, packets wait for the next one. The peer may expire it a little earlier.
 pub const EXPIRING: Duration = Duration::from_secs(175);
-/// Packets of one peer that wait so. More: dropped and counted.
+/// Packets of one peer that wait for the next session. More: dropped and counted.
 pub const HELD_PACKETS: usize = 256;
 /// When user space first repeats a handshake that packets wait for. WireGuard's own interval is 5 s.
 pub const FIRST_RETRY: Duration = Duration::from_secs(1);
@@ -39,7 +40,7 @@ pub const RENEW: Duration = Duration::from_secs(125);
 /// A peer that needs a session and has none is recreated at this interval. It is shorter than [`DOWN`], because a
 /// step of the wall clock makes the kernel's sessions look expired.
 pub const RECREATE: Duration = Duration::from_secs(15);
-/// Such a peer is down after this time.
+/// A peer that needs a session and has none counts as down after this time.
 pub const DOWN: Duration = Duration::from_secs(30);
 /// The resolution of the user-space timers.
 pub const TICK: Duration = Duration::from_millis(500);

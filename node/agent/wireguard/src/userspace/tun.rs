@@ -65,12 +65,12 @@ fn split(
         if u32::from(transport) < u32::from(header.csum_offset) + 2 {
             return None;
         }
-        // In a forwarded packet, the kernel's value can include payload.
+        // Recomputes `hdr_len`, because in a forwarded packet the kernel's can include payload.
         header.hdr_len = header.csum_start.checked_add(transport)?;
         return gso_split(packet, header, segments, sizes, 0, false).ok();
     }
     if header.flags & NEEDS_CHECKSUM != 0 {
-        // The field holds the sum of the pseudo-header.
+        // The checksum field already holds the sum of the pseudo-header.
         let sum = !checksum(packet.get(start..)?, 0);
         let field = start + usize::from(header.csum_offset);
         packet
