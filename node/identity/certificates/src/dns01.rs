@@ -51,7 +51,7 @@ impl Solver {
             return Ok(name.to_owned());
         }
         let target = cname::target(name, self.dns.resolver.as_deref()).await?;
-        // The hook receives it as an argument.
+        // The target becomes an argument of the `dns_hook`, so it must be a plain DNS name.
         let is_plain = is_hostname(&target.trim_end_matches('.').replace('_', "a"));
         match is_plain && self.dns.has(target.trim_end_matches('.')) {
             true => Ok(target),
@@ -76,7 +76,8 @@ impl Solver {
             Action::Add => "present",
             Action::Delete => "cleanup",
         };
-        // Its output may quote a provider's credentials, so it stays out of the ledger.
+        // The hook's output may quote a provider's credentials, so the error omits it: errors are
+        // stored in the ledger.
         let mut command = Command::new(hook);
         command
             .args([verb, update.name, update.value])

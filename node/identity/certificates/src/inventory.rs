@@ -273,7 +273,8 @@ fn flaw(chain: &str, validity: Validity, now: i64) -> Option<&'static str> {
 pub struct Inventory {
     /// Its settings.
     pub settings: Settings,
-    /// Those with a secret first, then those with an issuer, then by the age of their services.
+    /// Hosts with a secret come first, then hosts with an issuer, then by the age of their
+    /// services.
     pub hosts: Vec<Host>,
     /// The users of basic authentication.
     pub passwords: Passwords,

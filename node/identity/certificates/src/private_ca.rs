@@ -13,7 +13,8 @@ use time::OffsetDateTime;
 use crate::limits::{PRIVATE_BACKDATING, PRIVATE_LIFETIME};
 use crate::records::{PrivateKey, verify};
 
-/// No host has this name.
+/// The name to which the CA's encrypted key is bound. It is not a valid host name, so it cannot
+/// collide with that of a host's key.
 const OWNER: &str = "the private CA";
 
 /// The CA. It does not expire, because clients install it by hand.
