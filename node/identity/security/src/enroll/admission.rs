@@ -186,7 +186,8 @@ fn redeem(
     let fingerprint = Fingerprint::of(&application.public_key).to_string();
     let approval = records.get::<ApprovalRecord>(&fingerprint);
     let approval = approval.filter(|it| token.needs_approval && to_seconds(now) < it.expires);
-    // An image may outlast its token. The approval is what admits its machine.
+    // A disk image may be used after the enrollment token in it has expired. An approved machine
+    // can therefore join with an expired token.
     if approval.is_none() && shoal_auth::join_token::is_expired(&token, now) {
         return Err(Refusal::Expired);
     }

@@ -69,7 +69,8 @@ pub(crate) async fn serve(master: &Master, mut connection: Connection) {
             refusal.map(|refusal| Outcome::Refused(refusal.to_string()))
         }
         Some(application) => Some(match enroll(master, &application).await {
-            // Anyone with the image can send these, so they enter neither the log nor the audit log.
+            // Any holder of a disk image with an enrollment token can send unapproved requests, so
+            // they enter neither the log nor the audit log.
             Err(Failed::Refused(refusal @ Refusal::Unapproved)) => {
                 count(refusal.label());
                 waiting::WAITING.add(&application, from, clock::now());

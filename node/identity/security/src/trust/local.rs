@@ -15,7 +15,7 @@ use tokio::sync::{Mutex, watch};
 use super::renewal;
 use super::wire::{Update, Verdict};
 
-/// Whether the cluster still trusts this node. It only rises.
+/// Whether the cluster still trusts this node. The value never returns to an earlier variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
     /// No master has reported an eviction.

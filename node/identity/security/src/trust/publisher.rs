@@ -52,7 +52,8 @@ async fn probe(master: &Master, has_quorum: watch::Sender<bool>) {
     }
 }
 
-/// Writes this master's hosts to its record, once. A single master has no other that would do so.
+/// Writes this master's hosts to its node record, once. A cluster with a single master has no other
+/// master to write them.
 async fn record_self(master: &Master, local: &Local, mut feed: Feed) {
     let is_current = |it: &Option<Published>| {
         let mut published = it.iter();

@@ -145,7 +145,8 @@ impl Snapshot {
         let issued = authority.issue(key, &identity, &record.public_key, &hosts, now);
         match issued.and_then(|der| Ok((CertificateInfo::parse(&der)?, der))) {
             Ok((info, der)) => {
-                // With the hosts as requested: a malformed one is omitted, and must not make it due again.
+                // Remember the requested hosts. The certificate omits a malformed host, and that
+                // difference must not trigger another renewal.
                 node.certificate = CertificateInfo { hosts, ..info };
                 Some(der)
             }
