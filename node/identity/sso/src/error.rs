@@ -31,7 +31,7 @@ pub enum SsoError {
     /// The provider did not answer usefully.
     #[error("the provider is unavailable: {0}")]
     Unavailable(String),
-    /// There are too many of these for now.
+    /// A limit is reached, and a later attempt may succeed. The string names what is limited.
     #[error("too many {0}")]
     Busy(&'static str),
 }

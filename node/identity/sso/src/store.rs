@@ -275,7 +275,8 @@ fn check_rule(rule: &SsoRule, provider: &SsoProvider) -> Result<(), SsoError> {
         !audience.is_empty() && provider.clients().all(|it| it != audience),
         "a pipeline's audience must not be empty or the provider's client id",
     )?;
-    // Every customer of GitHub and GitLab can get a token with any audience and with such a subject.
+    // Every customer of GitHub and GitLab can get a token with any audience, and with a subject
+    // that starts with `repo:` or `project_path:`.
     let start = rule.subject.as_deref().and_then(|it| it.split('*').next());
     require(
         !matches!(start, None | Some("" | "repo:" | "project_path:")),
