@@ -32,7 +32,8 @@ impl<T> Reports<T> {
         self.inbox().get(node)?.clone()
     }
 
-    /// A report without a number speaks only for its own connection, so an absent one just clears that connection.
+    /// Stores an agent's report. If the report is `None` and its stamp has no sequence number, only
+    /// the report from the same connection is removed.
     pub(crate) fn set(&self, node: NodeId, stamp: Stamp, report: Option<T>) {
         match report {
             None if stamp.number == 0 => self.inbox().close(node, stamp.link),
