@@ -148,7 +148,7 @@ impl<S: Source> TaskSecrets<S> {
 
     fn track(&self, task: &Assignment) {
         lock(&self.kept).ended.remove(&task.key);
-        // The copy also holds the secrets of a previous release.
+        // A task without secrets may still need a copy, for the secrets of its previous release.
         let has_none = task.spec.secrets().next().is_none() && task.spec.fallback().is_none();
         if has_none || pin_of(task).is_some() {
             return;

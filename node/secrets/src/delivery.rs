@@ -66,7 +66,8 @@ fn deliver(
     };
     let names = task.assignment.spec.secrets();
     let names: BTreeSet<Name> = names.filter_map(Name::of).collect();
-    // For a local rollback. They come last, and are left out if they do not fit.
+    // A local rollback needs the previous release's secrets. They are added last, and are left out
+    // if they do not fit.
     let previous = task.assignment.spec.rolled_back();
     let spare = BTreeSet::from_iter(
         previous
