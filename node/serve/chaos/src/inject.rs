@@ -383,7 +383,9 @@ impl Planned {
         .await?;
         self.call(dialer, |route| *route == Route::Here, NodeCall::Start)
             .await?;
-        // The response says that the fault is in effect, unless it would then be unable to leave.
+        // A fault that disrupts a node starts after a delay. Wait for it, so that a success means
+        // that the fault is in effect. Do not wait if this master is a target, because the fault
+        // could block the response.
         let is_delayed = |(_, order): &(Route, Order)| order.effect.disrupts_node();
         if self.orders.iter().any(is_delayed)
             && self.orders.iter().all(|(route, _)| *route != Route::Here)

@@ -15,7 +15,8 @@ use shoal_serve_core::state::Api;
 use crate::fleet::Node;
 use crate::limits;
 
-/// The way to a node, in the order in which a fault starts: each step needs the nodes of the later ones.
+/// How this master reaches a node. A fault starts in the order of the variants, because a call to
+/// an agent can need other masters, and every call needs this one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Route {
     Tunnel(AgentId),

@@ -84,7 +84,8 @@ pub(crate) async fn health(
     }
 }
 
-/// The ledger learns of a silent failure only after a timeout, so the faults themselves decide first.
+/// Counts the healthy instances of a service. The active faults take precedence over the ledger,
+/// which learns of a silent failure only after a timeout.
 pub(crate) fn count<'a>(
     service: &Service,
     faults: impl Iterator<Item = &'a FaultRecord>,

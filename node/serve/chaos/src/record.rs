@@ -107,7 +107,7 @@ impl FaultRecord {
         serde_json::from_str(&self.spec).ok()
     }
 
-    /// Whether its damage outlasts it.
+    /// Whether the fault kills its targets, so that they can stay down after it has ended.
     pub fn kills(&self) -> bool {
         self.read_spec()
             .is_none_or(|spec| matches!(spec.action, FaultAction::Kill | FaultAction::Outage))
