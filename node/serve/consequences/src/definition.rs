@@ -81,7 +81,7 @@ impl<'a> Definition<'a> {
         self.service().map(|it| it.1)
     }
 
-    /// The keys of a native service.
+    /// The parsed definition, if this is a service in the native format.
     pub fn native(&self) -> Option<Service> {
         Service::stored(&self.spec()?.definition)
     }

@@ -83,7 +83,7 @@ fn by_definition(all: Vec<Warning>) -> Vec<Warning> {
             finding.code,
             Vec::<Object>::from_iter(routes.cloned()),
         );
-        // One site can have several, for example one for each volume.
+        // One site can have several findings with the same key, for example one for each volume.
         let position = seen
             .entry((key.clone(), finding.service().map(str::to_owned)))
             .or_insert(0);

@@ -246,7 +246,8 @@ fn other_addresses(both: &Comparison<'_>, agents: BTreeSet<AgentId>) -> Option<W
     )
 }
 
-/// Only the agents of a site serve its services. It is a note if these are the same agents as before.
+/// Reports a service with routes that changes its site, because only the agents of a site serve its
+/// services. The finding is only a note if the same agents serve it as before.
 fn moved(
     world: &World<'_>,
     id: &ServiceId,

@@ -108,7 +108,7 @@ fn renumbered(
     old: &ServiceSpec,
     new: &ServiceSpec,
 ) -> Option<Warning> {
-    // The gaps of a batch are its finished indexes.
+    // In a service that tracks finished instances, a missing index has finished and is no gap.
     if old.has_dense_indexes() || !new.has_dense_indexes() || new.tracks_finished() {
         return None;
     }

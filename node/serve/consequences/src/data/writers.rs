@@ -137,7 +137,7 @@ fn judge(
         .iter()
         .filter(|(id, it)| world.context.sight.service(id, it.1));
     let mut ids = Vec::from_iter(visible.map(|it| it.0));
-    // The cause comes first.
+    // List the changed services first, because they cause the conflict.
     ids.sort_by_key(|id| !world.change.services.contains_key(*id));
     let who = match (replicated, ids.len() == after.len()) {
         (Some((id, _)), _) => format!("several instances of {id}"),

@@ -68,7 +68,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
                 .flat_map(protected_routes::weakened),
         );
     }
-    // One note explains the other addresses for all.
+    // Only the last note keeps its remedy, so that the advice is not repeated.
     if let Some(last) = notes.iter().rposition(|it| !it.remedy.is_empty()) {
         notes[..last].iter_mut().for_each(|it| it.remedy.clear());
     }
@@ -128,7 +128,9 @@ fn opened(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Vec<Warni
         .collect()
 }
 
-/// In Docker, `internal` belongs to a network. Here each member declares it.
+/// Reports a workload that can connect to the outside through networks that other projects declare
+/// `internal`. In Docker, `internal` is a property of the network. In Shoal, each member declares
+/// it.
 fn not_internal(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Option<Warning> {
     let open = Vec::from_iter(
         new.networks()

@@ -26,7 +26,8 @@ pub(super) fn weakened((id, old, new): (&ServiceId, &ServiceSpec, &ServiceSpec))
     all.into_iter().map(|it| it.about_service(id)).collect()
 }
 
-/// Describes a removed protection. Other addresses or another kind of authentication are none.
+/// Describes a removed protection. A change of the allowed addresses, or of the kind of
+/// authentication, does not count as a removal.
 fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let (kind, _) = GUARDS.into_iter().find(|it| loses(old, new, it.1))?;
     Some(format!("{id} will serve a route without its {kind}"))

@@ -241,7 +241,8 @@ fn missing_approver(both: &Comparison<'_>, new: &Definition<'_>) -> Option<Warni
     Some(finding.with_remedy("run that service beside it, or change `forward_auth`"))
 }
 
-/// The first host name of a service that gets no certificate, or not that of its `tls_secret`, unless that is so already.
+/// Warns of the first host name of a service that will get no certificate, or not the one in its
+/// `tls_secret`. Failures that existed before the change are skipped.
 fn new_failures(both: &Comparison<'_>, own: &Definition<'_>) -> Option<Warning> {
     let after = failures(&both.after, own);
     after.first()?;

@@ -17,7 +17,8 @@ fn is_bound_to_agents(spec: &ServiceSpec) -> bool {
     !spec.task.constraints.is_empty() || spec.ports.iter().any(|it| is_fixed(it.outside()))
 }
 
-/// Whether a trial is worth its cost. `shoal plan` also tries the instances that only need free resources.
+/// Whether an edit justifies the cost of simulating its placement. Unlike this check, `shoal plan`
+/// also simulates the instances that only need free resources.
 fn is_tried(edit: &Edit<'_>, new: &ServiceSpec) -> bool {
     let old = edit.update().map_or(0, |it| it.1.instances);
     new.instances > 0

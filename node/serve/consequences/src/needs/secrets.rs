@@ -108,7 +108,8 @@ fn deleted(world: &World<'_>, name: &str, out: &mut Vec<Warning>) {
     }
 }
 
-/// Masters, sites and Marathon's clients also roll back, and have no place for a warning of their own.
+/// Whether a rollback of the service would need this secret. The deletion must warn of that,
+/// because a rollback by a master, a site or a Marathon client cannot show a warning.
 fn rollback_needs(world: &World<'_>, own: &Definition<'_>, name: &str) -> bool {
     let Some(((id, _), name)) = own.service().zip(name.parse::<SecretName>().ok()) else {
         return false;
