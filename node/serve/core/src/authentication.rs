@@ -82,7 +82,8 @@ pub async fn caller<Body: Sync>(
     if passes_anonymously(api, routed, presented.as_ref(), request)? {
         return Ok(named(None, None));
     }
-    // Otherwise a principal that the ACLs restrict, or an anonymous caller during a migration, could create a token.
+    // The security routes always need a token. Otherwise a principal that the ACLs restrict, or an
+    // anonymous caller during a migration, could create a token.
     let needs_token = matches!(endpoint, Endpoint::Ours(Ours::Security(_)));
     let invalid = || api.authenticator.throttle.reject(from.ip(), "");
     let why = match presented {

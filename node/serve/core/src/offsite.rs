@@ -18,7 +18,7 @@ pub fn archive_name(label: &str) -> String {
 /// Executes `Order::Upload`. `users` finds the tasks that use a source.
 ///
 /// # Errors
-/// The streams'. Other errors are sent to the master.
+/// Reading `body` or writing `out` failed. Other errors are sent to the master.
 pub fn upload<'a, Q: Quiesce>(
     window: &AgentHandle,
     (upload, bandwidth): (&'a Upload, u64),

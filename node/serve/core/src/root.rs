@@ -64,7 +64,8 @@ pub fn on_node(node: &str, from: SocketAddr) -> Caller {
     }
 }
 
-/// The name of the member that signed a request. Its signature counts only where handlers reach nothing but the site's work.
+/// The name of the site member that signed a request. The signature is accepted only on routes that
+/// are limited to the site's own services and jobs.
 fn neighbour<Body>(api: &Api, endpoint: &Endpoint, request: &Request<Body>) -> Option<String> {
     let is_of_site = matches!(
         endpoint,

@@ -21,7 +21,7 @@ pub struct Ending {
 
 impl Ends {
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<StreamId, Arc<Ending>>> {
-        // Nothing can panic while it is held.
+        // No code can panic while it holds this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

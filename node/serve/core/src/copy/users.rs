@@ -24,7 +24,7 @@ pub(super) struct Users<'a> {
     window: &'a AgentHandle,
     freezer: &'a Freezer,
     volumes: &'a [OwnedVolume],
-    /// Without it, there must be no such task.
+    /// How long the tasks may stay frozen. With `None`, no task may use the volumes.
     limit: Option<Duration>,
 }
 
