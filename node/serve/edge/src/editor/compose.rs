@@ -5,7 +5,7 @@ use std::path::Path;
 use shoal_compose::{Context, Entry, Files, Report, Request, Translation};
 use shoal_document::{Diagnostic, Position};
 
-/// Its directory names a project that has no `name`.
+/// The virtual path of the file. A project without a `name` is named after this directory.
 const PATH: &str = "/compose/<editor>";
 const NO_FILES: &str = "the console cannot see the files beside a Compose file; use `shoal apply`";
 

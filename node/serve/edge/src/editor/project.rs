@@ -74,7 +74,8 @@ pub(super) fn read(
     Ok((objects, request.project))
 }
 
-/// The editor cannot remove an orphan, so a conflict is a refusal. It is placed at the successor.
+/// The finding for an orphan. The editor cannot remove an orphan, so a conflict is a refusal. The
+/// editor shows that refusal at the service that replaces the orphan.
 fn finding(orphan: Orphan) -> Warning {
     let id = orphan.service;
     match orphan.conflict {

@@ -154,7 +154,7 @@ pub(super) fn resume(project: &Project, force: bool) -> Result<Draft, Box<Reply>
     for (id, row) in project.ordinary_services()? {
         let is_paused = changes::locking(services, id)
             .any(|(number, it)| it.paused.is_some() || services.awaits_promotion(number));
-        // If the current version has instances, they have finished.
+        // Missing instances of a version with a scale above 0 have finished, and are not suspended.
         if is_paused
             || services.declared(id, row).instances > 0
             || row.spec.supervision().is_oneshot
@@ -182,7 +182,8 @@ pub(super) fn resume(project: &Project, force: bool) -> Result<Draft, Box<Reply>
     }
 }
 
-/// The last number of instances above 0 in the current release, or 0 if that is the current version's.
+/// The last scale above 0 in the current release. Returns `Some(0)` if the service is not
+/// suspended, and `None` if the release never had instances.
 fn former_scale(project: &Project, id: &ServiceId) -> Option<u32> {
     let history = project.view.state.services.history(id, project.view.time);
     let mut release = history

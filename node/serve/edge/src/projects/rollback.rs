@@ -97,7 +97,7 @@ fn restore(
     }
     let mut spec = releases::at_current_scale(services, (id, row), past.spec);
     keep_equivalent(&row.spec, &mut spec);
-    // The target may be older than the service's automatic rollback.
+    // Keep automatic rollback on, even if the restored version predates that setting.
     if stored(&row.spec)
         .get("labels")
         .is_some_and(|it| it[AUTO_ROLLBACK] == "true")

@@ -411,7 +411,7 @@ fn stage(
                 .rollouts
                 .extend(rollout.target.read().map(|wanted| (rollout, wanted)));
         } else {
-            // The write conflicts with a move to another set.
+            // Deleting the label makes this commit conflict with a concurrent move to another set.
             writes.delete::<Label>(name);
             match object.kind == Kind::Service {
                 true => removal.services.extend(ServiceId::new(name)),

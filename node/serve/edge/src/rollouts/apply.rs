@@ -69,7 +69,7 @@ pub(crate) fn plan(
     let mut applied = compare(permit, view, &rollout, request)?;
     check_selection(request, &applied)?;
     let change = Change {
-        // The other removals of a dry run have their consequences in its plan.
+        // The plan of the dry run already reports the consequences of these removals.
         already_removed: removals(view, request)
             .into_iter()
             .map(|it| it.service)

@@ -60,7 +60,7 @@ impl Permit<'_> {
         })
     }
 
-    /// Checks that the caller could write each of these itself.
+    /// Checks that the caller could write each of these services and jobs directly.
     pub fn define(self, state: &State, members: &[Member]) -> Result<(), Box<Reply>> {
         members.iter().try_for_each(|member| {
             self.manage(member)?;

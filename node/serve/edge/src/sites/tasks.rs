@@ -222,7 +222,8 @@ impl Call<'_> {
         if let Some(task) = own {
             return Ok(Location::Here(task));
         }
-        // Notes name the tasks of services. The runs of jobs and the tasks that have ended must be looked up.
+        // The site's view lists the current tasks of services. For the runs of jobs and for ended
+        // tasks, the neighbours must be asked.
         let mut processes = self.site.services.iter().flat_map(|one| &one.processes);
         let node = processes.find(|one| one.task == id).map(|one| one.node);
         if let Some(member) = (self.neighbours()).find(|member| Some(member.node.into()) == node) {

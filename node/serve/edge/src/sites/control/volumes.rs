@@ -243,7 +243,7 @@ impl Control {
         })
     }
 
-    /// Those that the caller may see.
+    /// The snapshots on this agent that the caller may see.
     async fn own_snapshots(&self) -> Outcome<Vec<Snapshot>> {
         let (store, sight) = (
             self.window.trash.copies.snapshots.clone(),

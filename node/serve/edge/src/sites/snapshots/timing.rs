@@ -9,7 +9,8 @@ use crate::limits::{SNAPSHOT_PAUSE, SNAPSHOT_RETRY, SNAPSHOT_RETRY_MOST};
 pub(super) struct Interval(pub Duration);
 
 impl Interval {
-    /// Only the calendar spans a restart. A snapshot from the future has an unknown age, so the next one is due.
+    /// The wait after an agent restart, from wall-clock times: no other clock survives a restart. A
+    /// snapshot with a time in the future has an unknown age, so the next one is due at once.
     pub fn after_restart(self, taken: Option<u64>, now: u64) -> Duration {
         let age = taken.and_then(|taken| now.checked_sub(taken));
         age.map_or(Duration::ZERO, |age| {
