@@ -95,7 +95,7 @@ impl Listing {
         path::is_valid(&self.path)
             .then_some(())
             .ok_or(Error::BadArguments)?;
-        // A token with a prefix can navigate down to it.
+        // A token may list the ancestors of its prefix, although it cannot read those nodes.
         let top = match kv.readable(&self.caller, &self.path) {
             Err(Error::NoNode) => None,
             Err(Error::NoAuth)

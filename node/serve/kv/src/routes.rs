@@ -172,7 +172,7 @@ async fn import(master: &Mailbox, caller: Caller, import: KvImport) -> Served<()
             mtime: node.modified_ms,
             version: node.version,
             aversion: node.acl_version,
-            // The store derives the sequence from these two.
+            // The store derives the next sequence number from `cversion` and `children`.
             cversion: node.sequence,
             children: node.sequence,
             ..Stat::default()

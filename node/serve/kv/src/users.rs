@@ -125,7 +125,8 @@ pub(crate) struct Users<'a> {
 }
 
 impl<'a> Users<'a> {
-    /// The route has checked the role of a token. Without one, an anonymous caller could outlast a migration to TLS.
+    /// Requires a token in a TLS cluster; the route has checked its role. Otherwise an anonymous
+    /// caller could create a user during a migration to TLS, and keep its access afterwards.
     pub fn of(api: &'a Api, caller: &Caller, master: &'a Mailbox) -> Served<Users<'a>> {
         if api.trust.get().is_some() && caller.grant.is_none() {
             return Err(problem(

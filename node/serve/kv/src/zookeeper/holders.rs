@@ -64,7 +64,7 @@ fn remember(records: &Records, writes: &mut Transaction, name: &str, digest: &st
         return holder;
     }
     if holder.digests.len() >= limits::TOKEN_DIGESTS {
-        // The first stays, because the nodes of 0.2.0 name no other identity.
+        // Keep the oldest digest: the ACLs that release 0.2.0 wrote name no other identity.
         holder.digests.remove(1);
     }
     holder.digests.push(digest.to_owned());
