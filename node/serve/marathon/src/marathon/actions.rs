@@ -206,7 +206,7 @@ impl Call<'_> {
                 return Ok(changed(made, false));
             }
         }
-        // The target may be older than the service's automatic rollback.
+        // Keep automatic rollback on, even if the restored version predates that setting.
         let labels = stored(&row.spec).remove("labels").unwrap_or_default();
         let (guarded, force) = (labels[AUTO_ROLLBACK] == "true", request.force);
         let options = format!(

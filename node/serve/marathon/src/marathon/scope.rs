@@ -41,7 +41,7 @@ impl Call<'_> {
                 true => Ok(()),
                 false => self.check_scope(path),
             },
-            // These filter what they show, or check what their body names.
+            // The handlers of these routes filter their responses, or check the ids in the body.
             Marathon::Group(_)
             | Marathon::GroupApps(_)
             | Marathon::Apps
