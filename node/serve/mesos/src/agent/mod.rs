@@ -153,8 +153,8 @@ async fn in_containers(
     }
 }
 
-/// Filters a listing of an agent's tasks. It shows the tasks that all of these ACLs let the caller
-/// see, and only the frameworks of the others.
+/// Filters a listing of an agent's tasks. It shows a task if all of these ACLs let the caller see
+/// it. For a hidden task, at most its framework is shown.
 #[derive(Clone, Copy)]
 struct Shown<'a>(&'a Sight, &'a [List]);
 

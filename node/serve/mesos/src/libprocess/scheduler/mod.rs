@@ -218,7 +218,8 @@ impl Schedulers {
         if let Some(driver) = known
             && let Some(current) = &mut *driver.subscription.lock().await
         {
-            // An error would make the authenticated driver abort.
+            // The failure is temporary, because an error message would abort the authenticated
+            // driver.
             let identity = current.identity.claim().then(|| current.identity.clone());
             return identity.ok_or_else(|| Failure::temporary(OTHER_CONNECTION));
         }
