@@ -78,7 +78,7 @@ pub(super) async fn end_wait(call: &Call<'_>) -> Outcome {
     }
     let wait = Wait::of(&view, shoal_host::clock::calendar());
     let awaited = wait.map(|it| it.agents).unwrap_or_default();
-    // The masters then treat these agents as machines that have lost their power.
+    // Once the wait ends, the masters treat the awaited agents as machines that have lost power.
     let departure = (!awaited.is_empty()).then(|| Departure {
         agents: awaited.keys().copied().collect(),
         nodes: BTreeSet::new(),

@@ -149,7 +149,7 @@ fn machine_named(state: &State, text: &str) -> Result<Machine, Box<Reply>> {
     let is_it = |machine: &Machine| {
         machine.hostname.eq_ignore_ascii_case(text) || (&*machine.ip == text && !text.is_empty())
     };
-    // An entry has the id of its agent as its hostname while another agent has its address.
+    // If two agents share an address, a schedule entry has its agent's id as the hostname.
     let mut by_hostname = offers.machines().filter(|row| row.machine.ip.is_empty());
     if let Some(row) = by_hostname.find(|row| is_it(&row.machine))
         && offers.agents().any(|(id, _)| id.to_string() == text)

@@ -107,7 +107,8 @@ pub(super) async fn quorum_remove(call: &Call<'_>) -> Outcome {
     let state = call.stale().await?.state;
     let removing = as_leader(call, "/shoal/v1/quorum/remove", Request::RemoveMaster(raft));
     let reply = removing.await?;
-    // The ledger does not show whether an operator or the leader removed a master, and only this ends its alert.
+    // Forget the node, which ends the alert about the missing master. This must happen here: the
+    // ledger does not show whether an operator or the leader removed a master.
     if let Some(node) = state.charter.master(raft).map(|it| it.node)
         && reply.status().is_success()
         && state.level().supports(Feature::KnownMembers)

@@ -82,7 +82,8 @@ pub(super) async fn definition(call: &Call<'_>, name: &str) -> Outcome {
     let declared = view.state.services.declared(&id, row);
     let spec = match call.parameter("version") {
         None => &row.spec,
-        // A version that was written after instances had finished lacks them, which would look like a suspension.
+        // The stored scale of the current version can omit finished instances, which would look
+        // like a suspension. Return the declared scale instead.
         Some(text)
             if text.parse().ok() == Some(row.version)
                 && declared.instances > row.spec.instances =>

@@ -61,7 +61,7 @@ pub(super) fn named_tasks(
     };
     let resolved = resolve::resolve(state, sight, &name)?;
     let mut ids: TaskIds = resolved.tasks.into_iter().map(|task| task.id).collect();
-    // A waiting task has no row, so only the name has its id.
+    // A waiting task has no row, so its id must be taken from the resolved name.
     if resolved.kind == Kind::Task {
         ids.extend(resolved.name.rsplit('/').next().map(str::to_owned));
     }

@@ -119,7 +119,8 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
     }
 }
 
-/// Release 0.3 discards a backup unless it can decode every row, so no later format serves it.
+/// Warns that finalizing breaks `shoal backup` of release 0.3, which discards a backup unless it
+/// can decode every row.
 pub(super) fn backup_warning(level: FormatLevel) -> Option<String> {
     let text = "after finalizing, `shoal backup` of Shoal 0.3 exits with 1 and saves nothing; upgrade the \
                 command line on every machine that takes backups";

@@ -61,7 +61,8 @@ impl Planner {
         let all = Vec::from_iter(removals.chain(draft.services.iter().cloned()));
         publishing::check(&self.api, &self.caller, state, &all)?;
         for mut changes in self.deployments(request, draft)? {
-            // A deployment that begins after the view gives its services new versions, so the ledger never cancels it.
+            // `Others::Cancel` cannot cancel a deployment that began after the view was read: that
+            // deployment changes the versions of its services, so the ledger refuses this command.
             let (subject, others) = (("service", changes[0].service.to_string()), Others::Cancel);
             let command = match indexes.clone() {
                 Some(indexes) => ServicesCommand::ChangeIndexes {

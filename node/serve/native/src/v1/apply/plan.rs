@@ -179,7 +179,7 @@ impl Planner {
             others,
         });
         match self.stage(vec![step]).map_err(|(_, refused)| refused) {
-            // The request lacks the changes to groups, so the client checks these.
+            // The request lacks the changes to groups, so the client checks for cycles and clashes.
             Ok(_) | Err(Refused::Service(ServiceRefusal::Cycle(_) | ServiceRefusal::Clash(_))) => {
                 Ok(())
             }

@@ -127,7 +127,8 @@ impl Session {
         Repository::browse(&store, name, &self.key.text())
     }
 
-    /// Opens or creates a repository. A target without the ledger's, such as an unmounted directory, is refused.
+    /// Opens or creates a repository. It refuses a target that lacks the ledger's repository, such
+    /// as an unmounted directory.
     pub fn create(&self, name: &str) -> io::Result<Repository> {
         let store = self.store()?;
         if store.list(&format!("{LEDGER}/keys"))?.is_empty() {

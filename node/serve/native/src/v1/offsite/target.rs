@@ -23,7 +23,7 @@ use crate::limits::{OFFSITE_EVERY, OFFSITE_EVERY_LEAST, OFFSITE_KEEP};
 /// The object with which a write is tried. Restic ignores it.
 const TRIAL: &str = "write-test";
 
-/// Only a cluster's first use of a target starts without a pause.
+/// Sets the target. Backups start paused if the target is a new location that already has backups.
 pub(super) async fn set(
     master: Mailbox,
     key: ClusterKey,

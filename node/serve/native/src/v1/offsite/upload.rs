@@ -256,7 +256,7 @@ fn images(session: &Session) -> Stored {
     result
 }
 
-/// Its note lists the ids of its images.
+/// Backs up the ledger. The backup's note lists the ids of the ledger's loaded images.
 fn ledger(session: &Session) -> Stored {
     let (mut repository, view) = (session.create(LEDGER)?, session.view()?);
     let header = file::header(&view).ok_or_else(|| failure("the ledger is empty"))?;

@@ -128,7 +128,8 @@ impl Change<'_> {
         Some(&self.old?.image.as_ref()?.0)
     }
 
-    /// The properties of the wanted image. Stored ones stay while they have the same effect, so that the definition does.
+    /// The properties of the wanted image. The stored properties are kept while the new ones are
+    /// equivalent, so that the definition does not change.
     fn inspected(&self) -> Option<&Inspected> {
         let same = self
             .old_image()
@@ -175,7 +176,7 @@ impl Change<'_> {
                     source: Some(source.clone()),
                     ..written.clone()
                 }),
-                // A new mount above it must not hide its data.
+                // Keep the volume, so that a new mount above its path does not hide its data.
                 None if keeps && is_declared && !is_replaced(&own, path) => {
                     added.push(anonymous(path, source.clone()))
                 }

@@ -30,7 +30,7 @@ pub async fn watch(api: &Api, copier: &Copier) {
             all.map(|(agent, it)| ((agent, it.image.name.to_string()), (it, vec![agent]))),
         );
         {
-            // What a digest contains stays true while its service restarts.
+            // An image that is pinned by digest cannot change, so keep its result across restarts.
             let services = view.state.services.services();
             let images = services.filter_map(|(_, row)| Some(&*row.spec.task.image.as_ref()?.name));
             let pinned = BTreeSet::from_iter(images.filter(|it| it.contains('@')));

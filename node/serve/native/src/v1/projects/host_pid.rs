@@ -67,7 +67,8 @@ pub(super) fn decide(
     is_granted: bool,
     level: FormatLevel,
 ) -> Option<Dropped> {
-    // The earlier rules ignore Compose's key, so they have only that of `x-shoal`.
+    // The rules of release 0.3.0 ignore Compose's `pid` key. A container that shares the namespace
+    // under those rules has set it in `x-shoal`, and keeps it.
     let required = subject.earlier.as_ref().map(|it| users(&it.service));
     let mut optional = users(&subject.wanted.service);
     optional.retain(|it| required.as_ref().is_none_or(|all| !all.contains(it)));

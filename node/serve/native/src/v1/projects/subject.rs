@@ -167,7 +167,8 @@ impl<'a> Subject<'a> {
         })
     }
 
-    /// Whether it comes from a Compose file. Only those have a translation under the earlier rules, unless these refuse the file.
+    /// Whether the service comes from a Compose file. Only such a service has a translation under
+    /// the rules of release 0.3.0. If those rules refuse the file, the service's project decides.
     pub fn is_compose(&self, request: &ProjectRequest) -> bool {
         let is_member = request.project.is_some() && self.wanted.service.project == request.project;
         self.earlier.is_some() || request.earlier.is_empty() && is_member

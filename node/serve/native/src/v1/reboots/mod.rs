@@ -225,7 +225,8 @@ fn turn_of(node: &Node, refuses: bool) -> Turn {
     turn
 }
 
-/// The harms by their keys, and the consequences, of rebooting each machine alone.
+/// Predicts the reboot of each selected machine on its own. Returns the message of each harm by its
+/// key, and the consequences.
 fn predict(
     api: Arc<Api>,
     view: &View,

@@ -183,7 +183,8 @@ fn publish_ports(request: &NewToken) -> Result<Vec<u32>, &'static str> {
     }
 }
 
-/// Stores a token. An expired one is deleted only for its name or its place, because the clock may be wrong.
+/// Stores a token. An expired token is deleted only to free its name or to stay within the limit,
+/// because the clock may be wrong.
 fn add(
     records: &Records,
     transaction: &mut Transaction,
@@ -227,7 +228,7 @@ fn add(
     Ok(())
 }
 
-/// Sets the expiry of a token, which may have passed. Only an explicit lifetime moves it closer.
+/// Sets the expiry of a token, even of an expired one. Only an explicit lifetime can shorten it.
 fn extend(
     records: &Records,
     transaction: &mut Transaction,

@@ -32,7 +32,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
     ) -> Option<TerminalEnd> {
         let (reader, mut writer) = tokio::io::split(agent);
         let (input, mut queued) = mpsc::channel(EXEC_PIECES);
-        // Apart from the output, which must flow while a command does not read.
+        // Input is written concurrently, so that output flows while the command does not read.
         let feed = async {
             while let Some(frame) = queued.recv().await {
                 // The reader reports a closed connection, after the frames that preceded it.
@@ -54,7 +54,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         let mut pings = interval(EXEC_ALIVE);
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            // With a full queue, the message that ends a pause could not be read.
+            // Ignore a pause while the input queue is full: the client's message to resume could
+            // not be read, and the session would deadlock.
             let reads_output = !is_paused || input.capacity() == 0;
             let next = async { Some((input.reserve().await.ok()?, self.receive().await?)) };
             tokio::select! {

@@ -32,7 +32,7 @@ pub(in crate::v1) fn of_service(state: &State, name: &str) -> Vec<Subject> {
     }
 }
 
-/// Keeps their snapshots and backups.
+/// Gives up the `lost` volumes. Their snapshots and backups are kept.
 pub(in crate::v1) async fn give_up(
     call: &Call<'_>,
     view: &View,

@@ -47,7 +47,8 @@ pub(super) enum At {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Among {
     All,
-    /// With the number of the newest to skip. Without one, a damaged description is an error.
+    /// Only off-site backups, with the number of newest backups to skip. Without that number, a
+    /// damaged backup description is an error.
     Backups(Option<usize>),
 }
 

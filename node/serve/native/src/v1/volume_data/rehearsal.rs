@@ -61,7 +61,8 @@ pub(super) async fn rehearse(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::OK, &OffsiteRestored { items }))
 }
 
-/// Only the attempt to restore a backup is recorded, and not the choice of a time that has none.
+/// Rehearses the restore of one group of volumes. The result is recorded only if a restore was
+/// attempted, and not if `at` selects no backup.
 fn rehearse_group(
     session: &Session,
     state: &State,

@@ -112,7 +112,8 @@ pub(super) async fn delete_snapshot(call: &Call<'_>, id: &str) -> Outcome {
     Ok(reply::json(StatusCode::OK, &Empty {}))
 }
 
-/// Whether one of its volumes has neither its original nor another snapshot on a connected agent.
+/// Whether the snapshot has a volume whose original and other snapshots are all unavailable on
+/// connected agents.
 fn is_only_copy(state: &State, record: &SnapshotRecord) -> bool {
     let all = SnapshotRecord::all(state);
     record

@@ -61,7 +61,7 @@ pub(super) async fn cancel_transfer(call: &Call<'_>) -> Outcome {
     Ok(reply::json(StatusCode::OK, &transfer))
 }
 
-/// A loss that the ledger learns of meanwhile stays.
+/// Acknowledges the known lost writes. A loss that is recorded meanwhile stays unacknowledged.
 pub(super) async fn acknowledge_losses(call: &Call<'_>) -> Outcome {
     let VolumeSelector { name, index } = call.json()?;
     let state = super::view_with(call, shoal_api::Feature::LostWrites)
