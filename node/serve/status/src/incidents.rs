@@ -43,7 +43,8 @@ impl Inspector<'_> {
         }
     }
 
-    /// The agents of a site notice the loss of their master slowly, and are disconnected until then.
+    /// The agents and sites that a missing master may have disconnected. The agents of a site
+    /// notice the loss of their master slowly, and stay disconnected until then.
     fn disturbed_by(&self, problem: &Problem) -> Vec<Object> {
         if problem.condition != MASTER_MISSING.name {
             return Vec::new();

@@ -172,7 +172,8 @@ impl<'a> Inspector<'a> {
         })
     }
 
-    /// The capacity for one more analysis, unless this request has had its share.
+    /// The agents' capacity for one more placement analysis. `None` once this request has made
+    /// [`STATUS_ANALYSES`] of them.
     pub(crate) fn cluster(&self) -> Option<&Cluster<'a>> {
         let done = self.analyses.replace(self.analyses.get() + 1);
         (done < STATUS_ANALYSES).then(|| self.capacity())

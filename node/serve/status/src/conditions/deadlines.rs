@@ -71,7 +71,8 @@ pub(super) fn delayed_notifications(inspector: &Inspector<'_>) -> Option<Problem
     delayed(oldest, inspector.observed.now)
 }
 
-/// The outside service raises a false alarm when its timeout expires.
+/// The heartbeats that cannot be delivered. The external monitor that expects them raises a false
+/// alarm when its timeout expires.
 pub(super) fn failing_heartbeats(inspector: &Inspector<'_>) -> Vec<Problem> {
     let failures = inspector.view.state.records.list::<FailureRecord>();
     let problems = failures

@@ -299,7 +299,8 @@ fn open(run: &RunRow) -> RunStatus {
     }
 }
 
-/// The first time that an agent has skipped for its active run, or else the first after its last report.
+/// The first scheduled time that an agent skipped because a run was active, or else the first
+/// scheduled time after the agent's last report.
 fn waits_since(
     schedule: &Schedule,
     assigned: Timestamp,

@@ -147,7 +147,8 @@ fn unavailable_snapshot(
     )
 }
 
-/// A new snapshot needs the volume's agent, and another connected one in its site, or like it in none.
+/// The command to suggest. A new snapshot needs two connected agents: the volume's own, and another
+/// one in the same site, or outside all sites if the volume's agent has no site.
 fn snapshot_remedy(state: &shoal_master::State, owner: AgentId, name: &str) -> String {
     let site = state.offers.agent(owner).and_then(|it| it.info.site());
     let mut agents = state.offers.agents();
