@@ -35,7 +35,8 @@ impl Start {
         Start::decode(&fs::read(store.start_file()).ok()?[..]).ok()
     }
 
-    /// The crashes before `next`, or `None` if this process still runs: it is that one, or holds the data directory.
+    /// The number of consecutive crashes before `next`. `None` if the process of this record still
+    /// runs, either because it is `next` or because it holds the data directory.
     fn crashes_before(&self, next: &Start) -> Option<u32> {
         if self.digest != next.digest || self.boot != next.boot {
             return Some(0);

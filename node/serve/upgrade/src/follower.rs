@@ -41,8 +41,8 @@ pub async fn run(api: Arc<Api>, mut dialer: Dialer) {
         }
         sleep(UPGRADE_RETRY_MAX).await;
     };
-    // The first report lets the next node restart.
-    // A failure halts the upgrade instead, and must be sent before the next crash.
+    // The first report lets the next node restart, so it waits until this node is healthy. A
+    // failure halts the upgrade instead, and must be reported before the next crash.
     let has_failed = local.report.failure.is_some() && !local.is_superseded;
     while !has_failed && !is_healthy(&api, dialer.me().roles).await {
         sleep(TRIAL_HEARTBEAT).await;
@@ -158,7 +158,7 @@ impl Follower {
                 local.report.refusal = Some(why);
             }
             Err(Unready::Unavailable(error)) => {
-                // It is reported even if the cause is a full disk.
+                // The note is not saved to disk, so that it is reported even if the disk is full.
                 self.local.report.note = Some(format!(
                     "retrying: {:.UPGRADE_ERROR_CHARS$}",
                     error.to_string()

@@ -20,7 +20,8 @@ pub const UPGRADE_STALL: Duration = Duration::from_secs(60);
 pub const UPGRADE_RETRY_MIN: Duration = Duration::from_millis(250);
 /// The longest such pause.
 pub const UPGRADE_RETRY_MAX: Duration = Duration::from_secs(15);
-/// How long a node is healthy before it answers a turn, so that its site hears it before the next box restarts.
+/// How long an upgraded agent stays healthy before it reports, so that its site notices it before
+/// the next machine restarts.
 pub const UPGRADE_SETTLE: Duration = Duration::from_secs(5);
 /// The interval between checks of a node's health.
 pub const TRIAL_HEARTBEAT: Duration = Duration::from_millis(500);
@@ -40,5 +41,5 @@ pub const TRIAL_TASK_RETRY: Duration = Duration::from_secs(5);
 pub const UPGRADE_COMPRESSION: i32 = 9;
 /// The base-2 logarithm of the bytes in a decompression window. More: refused.
 pub const UPGRADE_WINDOW_LOG: u32 = 25;
-/// How often a master checks whether it may store the rest of a report.
+/// How often a master checks whether the format level allows it to store a pending report.
 pub const FINALIZE_POLL: Duration = Duration::from_secs(2);

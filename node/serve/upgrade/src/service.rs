@@ -210,7 +210,8 @@ impl Service {
 
     /// The digest of a binary's compressed copy, which is written if it is missing or damaged.
     async fn compress(&self, mut digest: String) -> io::Result<String> {
-        // The store ignores other characters, and one file must have one entry.
+        // The store drops non-hex characters from a digest. Do so too, so that a file has one
+        // entry.
         digest.retain(|it| it.is_ascii_hexdigit());
         let store = Store::of(&self.api.facts.data);
         let mut known = Arc::clone(&self.compressed).lock_owned().await;

@@ -100,7 +100,7 @@ impl Store {
     /// The same for a command of any user. Only root and that user may be able to change the binary.
     pub fn command_successor(&self) -> Option<PathBuf> {
         let store = Store(fs::canonicalize(&self.0).ok()?);
-        // A stored binary answers for itself, for example when a node asks it for its version.
+        // A stored binary never executes another one, so that a node can ask it for its version.
         let is_stored = fs::read_link(OWN).ok()?.starts_with(&store.0);
         if is_stored || !is_protected(&store.0.join(STATE)) {
             return None;
