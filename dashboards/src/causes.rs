@@ -26,7 +26,8 @@ pub const LINGER: &str = "1m";
 /// How long a cause fires before its effects do.
 pub const EFFECT_HOLD: &str = "1m";
 
-/// The alerts that a cluster without a leader raises, or that its recovery does. They cannot begin at such a time.
+/// The alerts that a leader outage or the recovery from it would raise. They cannot start firing
+/// while `shoal:outage` is set for their cluster.
 const OUTAGE_EFFECTS: &[&str] = &[
     "ShoalQuorumAtRisk",
     "ShoalVoterAbsent",
@@ -124,7 +125,8 @@ pub fn firing(name: &str) -> String {
 pub fn own_expression(alert: &Alert) -> String {
     let (mut text, firing) = (format!("({})", alert.expression), firing(alert.name));
     if [CLUSTER_DOWN, NO_LEADER].contains(&alert.name) {
-        // Neither turns into the other while masters start or stop one by one.
+        // Whichever of these two alerts fires first keeps firing until there is a leader. Otherwise
+        // they would alternate while masters start or stop one by one.
         let leading = select(&catalogue::RAFT_LEADING, &[]);
         return format!("{text}\nor ({firing} and on (job) up unless on (job) {leading} == 1)");
     }
@@ -154,7 +156,8 @@ struct Explanation {
     causes: String,
 }
 
-/// The candidates whose cause has an alert. `state` is a further matcher for that alert.
+/// The instances of `alert` that another active alert explains. `state` is a further label matcher
+/// for that other alert.
 fn explained(alert: &Alert, state: &str) -> Option<Explanation> {
     let Explanation { keys, causes } = candidates(alert.name)?;
     let severity = match alert.severity {
@@ -261,7 +264,8 @@ pub fn effects(condition: &str) -> String {
     )
 }
 
-/// As [`effects`], for an alert that does not name the object: one root cause keeps the alert its own.
+/// As [`effects`], for an alert that does not name the object. The result is empty if any problem
+/// of this condition in the cluster is a root cause, so the alert then fires on its own.
 fn only_effects(condition: &str) -> String {
     let own = select(
         &catalogue::PROBLEM,

@@ -6,7 +6,7 @@
 
 /// A node certificate with fewer days left is about to expire.
 pub const CERTIFICATE_DAYS: i64 = 30;
-/// The same for the CA.
+/// A CA certificate with fewer days left is about to expire.
 pub const CA_DAYS: i64 = 90;
 
 /// The type of a metric.

@@ -54,7 +54,8 @@ fn free_below((free, total): Capacity, share: &str) -> String {
     format!("{} / {} < {share}", select(free, &[]), select(total, &[]))
 }
 
-/// The trend counts only on a disk that is mostly full, because a large download would otherwise raise the alert.
+/// Matches a disk that is 90% full, or will be full within a day. The prediction applies only above
+/// 75%, because a large download would otherwise raise the alert.
 fn filling(capacity: Capacity) -> String {
     let trend = format!("predict_linear({}[6h], 86400) < 0", select(capacity.0, &[]));
     format!(

@@ -25,7 +25,8 @@ fn critical() -> Alert {
         effects("master_missing"),
         super::quorum::no_margin()
     );
-    // The last term keeps the alert after the services have moved, so that a warning does not replace it.
+    // The last term keeps the alert firing while the problem lasts, even after the affected
+    // services were rescheduled. Otherwise a warning would replace the alert.
     let expression = format!(
         "max by (job, condition, object) (\n  {all}\n  and on (job, condition, object, cause) {}\n  \
          and on (job, cause) (max_over_time({errors}[1m]) or ({at_risk}))\n  unless on (job, cause) {}\n)\n\

@@ -37,7 +37,8 @@ fn masters() -> String {
 
 fn cluster_down() -> Alert {
     let (masters, build) = (masters(), select(&catalogue::BUILD_INFO, &[]));
-    // A job is a cluster if it has the anchor, or had a master: one that scrapes services may also be called `shoal`.
+    // A Prometheus job counts as a cluster if it has the `ANCHOR` target, or recently had a master.
+    // Its name is not enough: a job that scrapes services may also be called `shoal`.
     let jobs = "job=~\".*shoal.*\"";
     let clusters = format!(
         "up{{{jobs},instance=\"{ANCHOR}\"}} or (up and on (job) last_over_time({masters}[15m]))"

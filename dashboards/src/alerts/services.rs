@@ -81,7 +81,8 @@ fn degraded() -> Alert {
 
 fn crash_loop() -> Alert {
     let counter = select(&catalogue::SERVICE_RESTARTS, &[]);
-    // The second condition finds instances that run for a minute or two between failures. It ends with a deployment.
+    // The second condition finds instances that run for a minute or two between failures. A
+    // deployment clears that condition.
     let expression = format!(
         "{} == 1 or (max by (job, service) (increase({counter}[10m])) >= 3 * ({} > 0) and {} >= 3)",
         each(&catalogue::SERVICE_CRASH_LOOPING),
