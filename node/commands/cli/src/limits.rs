@@ -24,9 +24,10 @@ pub const JOB_POLL: Duration = Duration::from_millis(150);
 pub const LOG_OVERLAP_BYTES: usize = 256;
 /// The requests that `shoal logs --access` prints without `--tail` and `--since`.
 pub const ACCESS_LOG_TAIL: u64 = 1000;
-/// The responses that it sorts together. They cover more than an agent keeps.
+/// The responses that `shoal logs --access` sorts together. They hold more requests than an agent
+/// keeps.
 pub const ACCESS_LOG_PAGES: usize = 80;
-/// How often it asks for new requests with `--follow`.
+/// How often `shoal logs --access --follow` asks for new requests.
 pub const ACCESS_LOG_POLL: Duration = Duration::from_secs(1);
 /// How often `shoal logs -f` looks for new instances and runs.
 pub const LOG_RESOLVE: Duration = Duration::from_secs(1);
@@ -64,7 +65,7 @@ pub const STATUS_ROWS: usize = 20;
 pub const LANE_POLL: Duration = Duration::from_millis(300);
 /// Addresses whose agents the cache of lanes remembers. More: it is emptied. Ours.
 pub const LANE_CACHE_ADDRESSES: usize = 64;
-/// Bytes in that cache. More: it is ignored. Ours.
+/// Bytes in the cache file of lanes. More: the file is ignored. Ours.
 pub const LANE_CACHE_BYTES: u64 = 1024 * 1024;
 /// Sites that a message names. Of more, it gives the number or the first ones. Ours.
 pub const LISTED_SITES: usize = 10;
@@ -74,7 +75,8 @@ pub const REMOVAL_WARNINGS: usize = 5;
 pub const SITE_ROLLOUT_POLL: Duration = Duration::from_millis(250);
 /// How often `shoal volumes move` and `restore` ask for their progress. Ours.
 pub const TRANSFER_POLL: Duration = Duration::from_millis(250);
-/// How long they wait for a leader before they give up following. Ours.
+/// How long `shoal volumes move` and `restore` wait for a leader before they stop following a
+/// transfer. Ours.
 pub const TRANSFER_OUTAGE: Duration = Duration::from_secs(60);
 /// Services and jobs of a group whose logs one command follows. More are refused.
 pub const LOG_GROUP_MEMBERS: usize = 64;

@@ -60,7 +60,8 @@ pub(crate) fn path(kind: Kind, name: &str, verb: &str) -> String {
     format!("{PATH}/{}{verb}?kind={}", encode(name), kind.table())
 }
 
-/// `dry_run` lists the services that count as removed.
+/// Submits a definition with `sites`. If `dry_run` is set, the master only plans the change, and
+/// treats the listed services as removed.
 pub(crate) fn submit(
     client: &Client,
     wanted: &MultiSite,

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 type Id = Result<String, String>;
 
-/// It has at most one entry for each mount.
+/// The cached id of each local path and bundle name: at most one entry for each mount.
 static IDS: Mutex<BTreeMap<(PathBuf, String), Id>> = Mutex::new(BTreeMap::new());
 
 /// The id of a local path as the bundle with this name.

@@ -44,7 +44,8 @@ pub(super) fn check(kind: Kind, group: &str, node: &Node, findings: &mut Finding
     if let Value::Object(object) = node.to_value() {
         checked.object = object;
     }
-    // The parser skips some keys after a value of the wrong type, so the second round sees more.
+    // The parser skips some keys after a value of the wrong type. The first pass converts such
+    // values, so that the second pass reaches those keys.
     for _ in 0..2 {
         let parse = || drop(kind.parse(id.clone(), &checked.object));
         let schema = match kind == Kind::Pod {

@@ -110,7 +110,8 @@ pub fn is_unchanged(
     let comparable = |spec: &JobSpec| {
         let mut fields: Map<String, Value> =
             serde_json::from_slice(&spec.definition).unwrap_or_default();
-        // A list of jobs repeats each of these as the other. The task has their effect.
+        // Chronos' job list shows each download under both `uris` and `fetch`, so these keys are
+        // ignored. The downloads are still compared, as part of the job's task.
         fields.retain(|key, _| key != "uris" && key != "fetch");
         let (trigger, definition) = (Trigger::Parents(Vec::new()), Bytes::new());
         (

@@ -153,7 +153,8 @@ fn apps_of(client: &Client, definition: &Definition) -> Result<Vec<(App, Option<
     for mut app in stored_apps(definition, LEGACY)? {
         let now = current(client, &mut app, definition)?;
         keep_count(&mut app, now.as_ref());
-        // A service that has yet to gain the default is not shown as changed.
+        // Add the auto-rollback default only if the deployed service already has that label.
+        // Otherwise the default alone would show as a change.
         let label = now.as_ref().map(|now| &now["labels"][AUTO_ROLLBACK]);
         if definition.rolls_back() && label.is_some_and(|label| !label.is_null()) {
             default_to_auto_rollback(&mut app.spec);

@@ -25,7 +25,8 @@ pub(crate) fn create(client: &Client, flags: &RunFlags) -> Result<String, Failur
         job.args.clear();
     }
     job.user = flags.user.clone().or(job.user);
-    // Root needs the master's permission. With the service's `non_root`, the agent would refuse it to every caller.
+    // The master authorizes `--user root`. Clear the service's `non_root`, or the agent would
+    // refuse root even for an authorized caller.
     let user = flags.user.as_deref().and_then(|it| it.split(':').next());
     if let (Some(Short(image)), Some("root" | "0")) = (&mut job.image, user) {
         image.non_root = false;

@@ -85,7 +85,7 @@ mod system {
         length(window.left, window.right).zip(length(window.top, window.bottom))
     }
 
-    /// The standard library cannot tell a file from a pipe here.
+    /// Always false: on Windows, the standard library cannot tell a file from a pipe.
     pub fn is_input_a_file() -> bool {
         false
     }

@@ -195,7 +195,8 @@ impl<'a> Run<'a> {
             failures.extend(preparation.await_restarts(client, timeout).err());
         }
         for (one, applied) in self.rollouts {
-            // The rollout of a dependent service does not pass one that has paused.
+            // After a failure, do not wait for a rollout with `depends_on`: it cannot advance while
+            // the rollout of its dependency is paused.
             let is_held = !failures.is_empty() && one.definition.contains_key("depends_on");
             let wait = many_sites::wait(change).filter(|_| !is_held);
             failures.extend(site_rollouts::finish(client, form, one, &applied, wait).err());

@@ -94,7 +94,8 @@ impl Upload<'_> {
             .collect()
     }
 
-    /// The placeholder runs where all users of the volume can, and beside their other volumes.
+    /// The definition of the placeholder service. It must run on an agent that suits every service
+    /// that mounts the volume, and that has those services' other volumes.
     fn definition(&self, mut others: Vec<&Service>, existing: &[String]) -> Service {
         let mut own = Service {
             command: Some(Command::Shell("true".to_owned())),

@@ -155,7 +155,8 @@ impl<'a> Edits<'a> {
     }
 }
 
-/// Under Docker, an edit to a mounted file leaves the container as it is.
+/// Prints a note for each service that gets new containers because a mounted file changed. Users
+/// may not expect that, because Docker keeps the container after such an edit.
 fn note_replacements(client: &Client, definitions: &[Definition]) {
     for one in definitions {
         if one
@@ -252,7 +253,7 @@ fn list(root: &Path, paths: impl ExactSizeIterator<Item = impl AsRef<Path>>) -> 
 /// A local directory whose volume exists.
 struct Directory<'a> {
     path: &'a Path,
-    /// Its files have moved to `request`.
+    /// The scan of the directory. Its `files` are empty, because they were moved to `request`.
     scan: Scan,
     request: CompareFiles,
 }

@@ -159,7 +159,9 @@ fn stop_request(flags: ChangeFlags, directories: Option<bool>) -> StopProject {
     }
 }
 
-/// With the cluster's `volumes` and `--directories`, it removes the project's too. Returns false if the cluster needs an upgrade for it.
+/// Removes a project. If `volumes` is set, to the cluster's named volumes and the value of
+/// `--directories`, the project's volumes are removed too. Returns false if the cluster must be
+/// upgraded before it can run this operation.
 fn remove(
     client: &Client,
     form: OutputForm,
@@ -184,7 +186,7 @@ fn remove(
         let has_waited = stage.optional && stage.warning.is_none();
         changes.extend(stage.changes.iter().map(|it| (it, has_waited && it.sites)));
     }
-    // What is gone already comes first, and only then does the command wait.
+    // Report the finished removals first, before waiting for any of the others.
     changes.sort_by_key(|(it, is_gone)| (!is_gone, it.sites || it.kind != Kind::Job, !it.sites));
     for (change, is_gone) in changes {
         report_removal(

@@ -446,7 +446,8 @@ fn first_tasks<'a>(
     tasks.retain(|task| !task.phase.has_ended());
     tasks.sort_by_key(|task| (task.index, task.number));
     if !tasks.iter().any(|task| task.phase == Phase::Running) {
-        // A one-shot service may have succeeded since.
+        // Ignore a failed task if a later task of the same index has ended and none is active, as
+        // when a one-shot service succeeds on a retry.
         let is_over = |it: &&ResolvedTask| {
             tasks.is_empty()
                 && last.is_some_and(|last| last.number > it.number && last.index == it.index)

@@ -218,7 +218,8 @@ impl<'a> ProjectChange<'a> {
     }
 }
 
-/// The master skips this check for a forced request, which a project sends even without `--force`.
+/// Refuses a rollback that would remove the protection of a route. The master skips this check for
+/// a forced request, and a project's rollback is forced even without `--force`.
 fn check_protection(history: &[Version]) -> Result<(), Failure> {
     let lost = history.iter().find_map(|it| it.lost_protection.as_ref());
     lost.map_or(Ok(()), |it| {

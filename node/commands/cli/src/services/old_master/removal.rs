@@ -90,7 +90,8 @@ pub(crate) fn announce(client: &Client, services: Vec<String>) {
     }
 }
 
-/// A definition with `sites` can have a warning for each of hundreds of sites.
+/// Shortens a list of warnings. A definition with `sites` can have one for each of hundreds of
+/// sites.
 fn abridged(mut all: Vec<Warning>) -> Vec<Warning> {
     let more = all.len().saturating_sub(REMOVAL_WARNINGS);
     all.truncate(REMOVAL_WARNINGS);

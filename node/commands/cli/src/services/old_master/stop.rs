@@ -41,7 +41,7 @@ pub(in crate::services) fn stop(
         force: flags.force || !shares_deployment(client, path)?,
         ..flags
     };
-    // With rollouts, each service is stopped and warns by itself.
+    // In a project with rollouts, the warnings are printed as each service is removed.
     if group.rollouts.is_empty() {
         super::removal::announce(client, services.iter().map(ToString::to_string).collect());
     }
@@ -112,7 +112,7 @@ pub(in crate::services) fn stop_with_volumes(
             .or(kept.directory_reason(path, name).filter(|_| !directories));
         match reason {
             Some(why) => say(format!("the volume {name} stays, because {why}")),
-            // A refusal does not keep the other volumes.
+            // If one removal is refused, the other volumes are still removed.
             None => {
                 result = result.and(named_volumes::remove(
                     client,

@@ -59,7 +59,8 @@ pub(super) fn stop_dependents(
                 .map(|()| stopped.rollouts.push(rollout.wanted.name.clone()))
         } else {
             open.retain(|it| it.summary.service != id);
-            // Without rollouts, the project has warned for all its services.
+            // In a project without rollouts, `stop` has already printed the warnings of all
+            // services.
             if !group.rollouts.is_empty() {
                 super::removal::announce(client, vec![id.clone()]);
             }

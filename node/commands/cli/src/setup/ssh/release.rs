@@ -18,7 +18,8 @@ const FILES: [&str; 4] = [
 /// A node keeps its version: a new package would restart it.
 const KEEP_NODE: &str =
     "if [ -e /etc/shoal/shoal.toml ] && command -v shoal >/dev/null; then exit; fi";
-/// It has no quote, backslash or line break, which login shells treat differently.
+/// The shell command that unpacks the release. It has no quote, backslash or line break, because
+/// login shells treat those differently.
 const UNPACK: &str = "d=$(mktemp -d /var/tmp/shoal.XXXXXX) || exit; tar -xmf - -C $d && sh $d/install.sh --from $d; s=$?; rm -rf $d; exit $s";
 
 pub(super) struct Release {
@@ -67,7 +68,8 @@ impl Release {
             .map(drop)
     }
 
-    /// The machine chooses the name, and must not obtain any other local file.
+    /// Whether the release directory has this package. The remote machine chooses the name, so the
+    /// check must not let it obtain any other local file.
     fn has(&self, package: &str) -> bool {
         let mut listed = self.checksums.lines().filter_map(|it| it.split_once("  "));
         listed.any(|(_, name)| name == package)
