@@ -273,7 +273,8 @@ impl Flow {
 }
 
 impl ClientsReport {
-    /// The row that keeps the other probes from passing for the clients' view, also in a stored report.
+    /// An empty `clients` row, if no client was measured. It shows readers of the report, also of a
+    /// stored one, that the other probes do not measure what clients saw.
     pub fn unmeasured_probe(&self) -> Option<ProbeReport> {
         self.measured.is_empty().then(|| ProbeReport {
             name: "clients".to_owned(),

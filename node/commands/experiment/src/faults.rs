@@ -81,7 +81,8 @@ pub(crate) fn halt(client: &Client, name: Option<&str>) -> Result<Halted, Failur
     }
     drop(sender);
     let (mut merged, mut failure) = (None::<Halted>, None);
-    // A master that knows no fault may lag behind, or may have heard of the end that another one has caused.
+    // A response without faults is not final: that master may lag behind, or another master may
+    // have just halted the fault.
     let mut deadline = None::<std::time::Instant>;
     while let Some(response) = match deadline {
         Some(at) => responses

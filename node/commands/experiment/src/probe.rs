@@ -183,7 +183,8 @@ impl Sampler {
         }
     }
 
-    /// A late run fails every sample until it starts, and at least one.
+    /// Samples a `job` probe. A late run fails every sample until the run starts. It fails one
+    /// sample even if it started between two samples.
     fn job(&mut self, job: &JobStatus, now: f64) -> Sample {
         let limit = self
             .probe

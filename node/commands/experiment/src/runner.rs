@@ -103,7 +103,8 @@ impl Runner<'_> {
             return Ok(());
         };
         let (usable, not_measured) = clients::try_out(entrance::find(self.client, name));
-        // That can take seconds, and must not count for the other probes.
+        // Trying the addresses can take seconds. Restart the measurement, so that this time does
+        // not count toward the probes' availability.
         self.settle()?;
         if usable.is_empty() && max_failed.is_some() {
             let why = not_measured.join("; ");
@@ -127,7 +128,8 @@ impl Runner<'_> {
         if spec.action != FaultAction::Outage || self.predictions.len() >= limits::PREDICTIONS {
             return None;
         }
-        // The question could wait for a paused master, and delay this fault beyond the other one.
+        // Skip the prediction during another fault. The request could block on a paused master, and
+        // delay this fault until the other one has ended.
         if self.monitor.faults.iter().any(|it| it != name) {
             return Some(Forecast::missing("another fault was active"));
         }
