@@ -115,7 +115,7 @@ impl Host for Machine {
 
     fn refusal(&self, settings: &str) -> Option<String> {
         let error = Settings::of(&layers(settings)).err()?.pop()?.error;
-        // The start of the message quotes the whole list.
+        // Drop the start of the message, which quotes the whole list of values.
         Some(
             error
                 .split_once("': ")

@@ -78,7 +78,8 @@ impl Plan {
         let stage = stage(&data, identity, &original)?;
         match stage {
             Stage::New => complete(&mut file, flags, defaults, &data)?,
-            // With the roles in a flag, the certificate would grant too few.
+            // The node may get its roles from a flag, which is not visible here. Its certificate
+            // would then grant too few roles.
             Stage::Insecure if file.exists() && !file.has("roles") => {
                 let error = format!("{} does not set `roles`", layout.config.display());
                 let hint = "write the node's flags into the file; a plain member has `roles = []`";

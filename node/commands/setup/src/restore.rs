@@ -261,7 +261,7 @@ fn install(
     );
     let name = format!("admin-restored-{}", to_seconds(now));
     let mut founding = Founding::restored(base, key, &name, now).map_err(pki_failure)?;
-    // The backup does not know which of them were used or revoked since.
+    // Delete all join tokens, because some may have been used or revoked since the backup.
     for (id, _) in state.records.list::<JoinTokenRecord>() {
         founding.seed.delete::<JoinTokenRecord>(id);
     }
