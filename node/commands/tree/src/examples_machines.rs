@@ -1,4 +1,4 @@
-//! The examples of the commands for the life of a machine.
+//! The examples of the commands that manage machines.
 
 /// A command, and what its help shows.
 pub(super) const EXAMPLES: &[(&[&str], &[&str])] = &[
