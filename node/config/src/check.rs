@@ -79,7 +79,7 @@ pub fn contradictions(settings: &Settings, layers: &Layers) -> Vec<Problem> {
     found.into_iter().map(problem).collect()
 }
 
-/// A default user that no task would get.
+/// Reports a `default_user` that has no effect, because `switch_user` is false.
 fn default_user(settings: &Settings) -> Option<Found> {
     let is_ignored = settings.default_user.is_some() && !settings.switch_user;
     is_ignored.then(|| {

@@ -53,7 +53,8 @@ pub fn advertised_loopback(loaded: &Loaded) -> Vec<Problem> {
     problems.collect()
 }
 
-/// An agent of a TLS cluster that runs tasks as root for tokens that may not choose root.
+/// Warns if an agent of a TLS cluster runs as root without `default_user`. Its tasks then run as
+/// root, even for tokens that lack the permission to request root.
 pub fn root_by_default(loaded: &Loaded, is_root: bool) -> Option<Problem> {
     let settings = &loaded.settings;
     let is_exposed = is_root && settings.tls && NodeRoles::of(&settings.roles).agent;
