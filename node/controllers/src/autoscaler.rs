@@ -260,7 +260,7 @@ fn measured(
         }
         Measure::Query { text, each } => match values.get(text) {
             Some(Ok(value)) => {
-                // Both are of thousandths.
+                // `each` and `need` are both in thousandths, hence the factor of 1e6.
                 let need = (value.max(0.0) * 1e6 / *each as f64).round() as u64;
                 Measured::Need {
                     least: need,
@@ -273,7 +273,8 @@ fn measured(
     }
 }
 
-/// How many instances are needed for what these use, if each asked for so much, and is to use so many thousandths of it.
+/// The number of instances that the total of `used` needs. Each instance requests `asked` of the
+/// resource, and `share` is the target utilization in thousandths.
 fn need(asked: f64, share: u32, used: impl Iterator<Item = Option<f64>>) -> Measured {
     let (mut known, mut heard, mut unheard) = (0.0, 0, 0);
     for one in used {

@@ -111,13 +111,15 @@ impl<'a> Assessor<'a> {
                 && it.undoes.is_none()
                 && !services.awaits_promotion(*number)
         });
-        // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
+        // `row.goal` has the desired count after a cancelled deployment. It also has it for a
+        // system service, because only the goal counts the matching agents.
         let is_changing = running.is_some() || services.gate(row.number).is_some();
         let wanted = match is_changing && row.spec.kind != ServiceKind::Everywhere {
             true => services.indexes.unfinished(row),
             false => row.goal.instances,
         };
-        // An update stops no instance before it has passed its gates.
+        // An update stops no instance before its gates (downloads, dependencies) have passed, so
+        // its outage counts from the new goal.
         let outage_began = |it: &DeploymentRow| {
             row.goal
                 .former

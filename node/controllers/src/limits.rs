@@ -76,7 +76,7 @@ pub const NOTIFY_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long a deployment may go without enough healthy instances before the status calls that a problem.
 pub const STATUS_SLOW_ROLLOUT: Duration = Duration::from_secs(300);
-/// The same without any healthy instance.
+/// As [`STATUS_SLOW_ROLLOUT`], for a deployment without any healthy instance.
 pub const STATUS_OUTAGE: Duration = Duration::from_secs(30);
 /// How long the instances of a disconnected agent still count as healthy, unless it announced a restart. Ours: an agent
 /// moves to another master sooner.
@@ -132,9 +132,10 @@ pub const ISSUED_AT_ONCE: usize = 64;
 pub const CERTIFICATE_EXPIRING: Duration = Duration::from_hours(30 * 24);
 /// The pause after a first failure. It quadruples, so a host fails at most four times in an hour.
 pub const ACME_BACKOFF_MIN: Duration = Duration::from_secs(60);
-/// The longest such pause.
+/// The longest pause after a failed ACME attempt.
 pub const ACME_BACKOFF_MAX: Duration = Duration::from_hours(12);
-/// The longest such pause around the expiry of a certificate. Further from it, the limit is a tenth of the distance.
+/// The longest ACME backoff around the expiry of a certificate. Further from the expiry, the limit
+/// is a tenth of the time until or since it.
 pub const ACME_BACKOFF_URGENT: Duration = Duration::from_secs(20 * 60);
 /// How far the leader's clock may be outside the validity of a new certificate. Further: it replaces no valid one.
 pub const ACME_CLOCK_SKEW: Duration = Duration::from_secs(60);
@@ -144,7 +145,8 @@ pub const ACME_RETRY_AFTER: Duration = Duration::from_hours(8 * 24);
 pub const ACME_SPACING: Duration = Duration::from_hours(48);
 /// The shortest time between two requests for the renewal information of a certificate, whatever its server asks for.
 pub const ACME_INQUIRY_MIN: Duration = Duration::from_secs(60);
-/// The longest, which also applies to a server without renewal information.
+/// The longest time between two requests for the renewal information of a certificate. It also
+/// applies to a server that offers none.
 pub const ACME_INQUIRY_MAX: Duration = Duration::from_hours(24);
 /// How long a leader must see an unused ACME certificate as expired before it deletes it. The clock may be wrong.
 pub const ACME_DELETION_DELAY: Duration = Duration::from_hours(24);
@@ -248,7 +250,8 @@ pub const UPGRADE_MASTER_LAG: u64 = 256;
 
 /// How long a new instance may be unreachable if no health check gives a time. Longer: its update fails.
 pub const UPDATE_PATIENCE: Duration = Duration::from_secs(300);
-/// The least such time with a health check. It covers the delivery of the instance's address to all routers.
+/// The least time that a new instance with a health check may be unreachable. It covers the
+/// delivery of the instance's address to all routers.
 pub const UPDATE_PATIENCE_MIN: Duration = Duration::from_secs(10);
 /// The first pause between two probes of a new instance.
 pub const UPDATE_PROBE_RETRY: Duration = Duration::from_millis(500);
@@ -258,11 +261,12 @@ pub const PROBED_UPDATES: usize = 8;
 pub const PROBED_INSTANCES: usize = 64;
 /// How often the error rate of an update with `max_error_rate` is measured.
 pub const ERROR_RATE_INTERVAL: Duration = Duration::from_secs(2);
-/// Requests to its new instances that make a full sample. Fewer: only a clear failure counts.
+/// Requests to an update's new instances that make a full sample. Fewer: the update fails only on a
+/// clear failure.
 pub const ERROR_RATE_REQUESTS: u64 = 20;
-/// Errors that they must have had, so that one early error does not decide.
+/// The fewest errors that fail an update, so that one early error does not decide.
 pub const ERROR_RATE_ERRORS: u64 = 5;
-/// The same if most of their requests failed.
+/// As [`ERROR_RATE_ERRORS`], if most requests to the new instances failed.
 pub const ERROR_RATE_CLEAR_ERRORS: u64 = 3;
 /// Old instances that a path must reach to count as working.
 pub const BASELINE_INSTANCES: usize = 2;
@@ -276,7 +280,7 @@ pub const OFFSITE_GRACE: Duration = Duration::from_secs(60);
 pub const KNOWN_MEMBERS: usize = 10_000;
 /// Records of members that one transaction changes. More: they wait for the next round. Ours.
 pub const MEMBER_WRITES: usize = 500;
-/// The shortest pause between two comparisons of gossip with those records. Ours.
+/// The shortest pause between two comparisons of gossip with the records of members. Ours.
 pub const MEMBER_TICK: Duration = Duration::from_secs(1);
 /// How long a new leader waits for a recorded node that it has not seen alive. Later: the node has failed. Ours: two of
 /// gossip's longest intervals between attempts to reconnect.
@@ -292,7 +296,7 @@ pub const RUNNING_OPERATIONS: usize = 100;
 pub const ENDED_OPERATIONS: usize = 100;
 /// How long a project operation stays readable after it has ended. Ours: its client polls for it.
 pub const OPERATION_KEEP: Duration = Duration::from_secs(10 * 60);
-/// The same for one that has failed, which `shoal status` reports. Ours.
+/// How long a failed project operation stays readable. `shoal status` reports it. Ours.
 pub const FAILED_OPERATION_KEEP: Duration = Duration::from_secs(24 * 60 * 60);
 /// Characters of the error of a project operation. Longer: it is cut. Ours.
 pub const OPERATION_ERROR_BYTES: usize = 1_000;
@@ -300,7 +304,8 @@ pub const OPERATION_ERROR_BYTES: usize = 1_000;
 pub const FAILOVER_TICK: Duration = Duration::from_secs(1);
 /// The pause between two attempts to start such a failover.
 pub const FAILOVER_RETRY: Duration = Duration::from_secs(2);
-/// How long it waits for a machine that stopped the service before it left.
+/// How long a failover waits for a machine that stopped the service before it disconnected, and so
+/// is probably rebooting.
 pub const FAILOVER_REBOOT: Duration = Duration::from_secs(300);
 
 /// The pause between two rounds while a machine has its turn to reboot.

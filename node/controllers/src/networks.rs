@@ -80,14 +80,16 @@ fn scopes<'a>(view: &'a View, agents: &impl Agents, long_absent: &BTreeSet<NodeI
 fn absence(view: &View, agent: AgentId, long_absent: &BTreeSet<NodeId>) -> Option<Absence> {
     let state = &view.state;
     let row = state.offers.agent(agent)?;
-    // The members of a site keep working without masters, and route by each other's notes.
+    // An agent of a site keeps its subnet: the site's agents keep working without masters, and
+    // learn their routes from each other.
     if !matches!(row.presence, Presence::Unreachable { .. })
         || !state.level().supports(Feature::SubnetReuse)
         || row.info.site().is_some()
     {
         return None;
     }
-    // An older agent that returned would forward the clients of the subnet's new tasks to its own.
+    // An agent without `SubnetReuse` keeps its subnet. If it returned after a reuse, it would
+    // forward traffic for the subnet's new tasks to its own old tasks.
     if !row.info.supports(Feature::SubnetReuse) || state.services.hold().is_some() {
         return Some(Absence::Awaited);
     }
@@ -100,7 +102,7 @@ fn absence(view: &View, agent: AgentId, long_absent: &BTreeSet<NodeId>) -> Optio
     })
 }
 
-/// Whether nothing waits for a task of an unreachable agent.
+/// Whether a task of an unreachable agent is being killed, or is due to be replaced.
 fn is_replaced(state: &State, task: &TaskRef<'_>, now: Instant) -> bool {
     let id = InstanceId::parse(task.key.task.as_str());
     let instance = id

@@ -152,7 +152,8 @@ fn members(endpoints: &[Endpoint], state: &State, root: &str) -> Members {
     members.collect()
 }
 
-/// The second entry grants nothing. It distinguishes Shoal's members from those of other announcers.
+/// The ACL of a serverset member. Its second entry grants nothing, and only distinguishes Shoal's
+/// members from those of other announcers.
 fn member_acl() -> Vec<Acl> {
     let marker = Acl {
         permissions: 0,

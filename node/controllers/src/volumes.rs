@@ -10,7 +10,8 @@ pub fn service<'a>(state: &'a State, name: &str) -> Option<&'a ServiceRow> {
     state.services.service(&ServiceId::new(name).ok()?)
 }
 
-/// The homes of a service and then its named volumes; or else the named volume with this full name.
+/// The volumes that a name refers to. For a service, those are the sized volumes of each instance
+/// and then its named volumes. Otherwise it is the named volume with this full name.
 pub fn subjects(state: &State, name: &str) -> Vec<Subject> {
     let services = &state.services;
     let named = |name: &str| {

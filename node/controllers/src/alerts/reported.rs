@@ -86,7 +86,8 @@ impl Reported {
             end.is_some_and(|end| end <= now)
         };
         let (hold, longest) = (WATCH_HOLD.as_secs_f64(), WATCH_FLAPPING.as_secs_f64());
-        // An event that is not wanted starts no outage, unless `recovered` is the only one.
+        // Only an event that the service subscribes to starts an outage. If it subscribes to
+        // neither `down` nor `crash-loop`, both start one, so that `recovered` can still be sent.
         let causes = [ServiceEvent::Down, ServiceEvent::CrashLoop];
         let counts =
             |event| wanted.contains(&event) || !causes.iter().any(|it| wanted.contains(it));

@@ -37,7 +37,8 @@ impl Watched<'_> {
     ) -> Vec<ServiceNotification> {
         let now = assessor.view.time;
         let health = assessor.health((self.id, self.row), self.deployment, || {
-            // Placement depends on most of the ledger and on time. It matters only early in a deployment.
+            // The placement result depends on most of the ledger and on time, so it expires at
+            // once. That is cheap, because it is needed only early in a deployment.
             assessor.expire_at(now);
             diagnose().is_blocked
         });

@@ -199,7 +199,7 @@ impl<A: Authority> Controller for Certificates<A> {
                 .effects
                 .extend(self.start(&demand, &state, now).map(Effect::Attempt));
         }
-        // The fallback also asks for a round when the clock is set back.
+        // Set a deadline even if nothing is due: it triggers a round when the clock is set back.
         let next = next_change(&demand, records, now).unwrap_or(i64::MAX);
         round
             .wake

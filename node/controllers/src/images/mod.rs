@@ -61,7 +61,7 @@ pub struct Images<P> {
     /// The holders without a session.
     absent: Grace<AgentId>,
     sweep: Sweep,
-    /// It outlasts a term, so that elections do not postpone sweeps.
+    /// When the next sweep is due. A new term keeps it, so that elections do not postpone sweeps.
     next_sweep: Option<Instant>,
 }
 
@@ -185,9 +185,9 @@ impl<P: Pulls> Images<P> {
         }
     }
 
-    /// A completed delivery outlasts a restart, because verifying it again takes two TLS handshakes. It is forgotten
-    /// if the image does not run again in time or its agent disconnects, even if a task waits for it.
-    /// Returns when the next one expires.
+    /// Remembers a completed delivery across a task restart, because verifying it again takes two
+    /// TLS handshakes. The delivery is forgotten if the image does not run again in time or its
+    /// agent disconnects, even if a task waits for it. Returns the time of the next such expiry.
     fn presume(
         &mut self,
         now: Instant,

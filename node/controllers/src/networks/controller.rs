@@ -140,7 +140,9 @@ impl Timers {
         self.unreachable.expired(now).copied().collect()
     }
 
-    /// Tells each scope which periods run. They start once the ledger has the change, and so do peers.
+    /// Advances the timers of idle subnets, released subnets and waiting gateways, and passes their
+    /// state to each scope. A timer starts once the ledger has the change, because peers learn of
+    /// the change only then.
     fn advance(
         &mut self,
         state: &State,

@@ -16,7 +16,7 @@ use super::record::{self, Audience, ServiceNotification};
 pub enum Key {
     /// The number of a record.
     Service(u64),
-    /// The number of a letter.
+    /// The number of a job's pending notification, a `LetterRow`.
     Job(u64),
 }
 

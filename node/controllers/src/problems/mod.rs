@@ -117,7 +117,8 @@ impl<S: Source> Controller for Problems<S> {
         if self.has_subscriber(records) {
             self.check(round, &mut writes);
         } else {
-            // The next subscriber then learns of the problems that still exist.
+            // Forget the reported incidents, so that a later subscriber is notified of the problems
+            // that still exist.
             let all = records.list::<Incident>();
             for (key, _) in all.take(PROBLEM_MESSAGES * PROBLEM_OBJECTS) {
                 writes.delete::<Incident>(key);

@@ -56,7 +56,7 @@ fn incidents(problem: &Problem) -> impl Iterator<Item = (String, Option<&Object>
     named.chain(problem.objects.is_empty().then(|| (topic.clone(), None)))
 }
 
-/// What the effects of a cause are remembered by: an object, or the name of an incident without one.
+/// The key under which an effect is tracked: its object, or else the name of its incident.
 fn victim(key: &str, object: Option<&Object>) -> String {
     object.map_or_else(|| key.to_owned(), |it| format!("{} {}", it.kind, it.name))
 }
@@ -243,7 +243,8 @@ impl Tracker {
             let held = since + PROBLEM_HOLD;
             let mut due = (present.effects.1 + PROBLEM_SETTLE).clamp(held, held + PROBLEM_HOLD);
             if let Some(affected) = self.affected.get(&victim(&key, object)) {
-                // An object that stays the effect of another cause delays its own problems only once.
+                // Delay a problem of an object that another cause has affected. The delay counts at
+                // most from the problem's start, so a lasting cause cannot extend it.
                 due = due.max(affected.as_effect.min(since) + PROBLEM_OUTLAST);
             }
             groups

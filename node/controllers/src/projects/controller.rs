@@ -283,7 +283,7 @@ impl<A: Admission> ProjectOperations<A> {
                 None => is_working = true,
             }
         }
-        // A volume that is refused does not keep the others.
+        // A failed volume fails the stage only after the work on all other volumes has ended.
         let failed = stage
             .changes
             .iter()
@@ -320,7 +320,8 @@ impl<A: Admission> ProjectOperations<A> {
             return result.clone();
         }
         if change.action() == Action::Remove {
-            // As a step of a batch, it would skip the ledger's check for users.
+            // Send a separate request: in a batch, the ledger would not check if the volume is in
+            // use.
             let request =
                 Request::ChangeServices(ServicesCommand::RemoveVolume(change.name.clone()));
             round.requests.push_back((request, Purpose::Remove(task)));

@@ -104,7 +104,8 @@ impl<F: Forecast> Step<'_, F> {
             .try_for_each(|it| self.snapshot(node, it))
     }
 
-    /// A service that only an instance that cannot move is serving. The analysis also counts unhealthy instances.
+    /// A service whose healthy instances are all on this agent, and that has an instance here that
+    /// cannot move. `Forecast` can miss it, because that also counts unhealthy instances.
     fn last_healthy(&self, agent: AgentId) -> Option<ServiceId> {
         let (state, assessor) = (&*self.view.state, Assessor::new(self.view));
         let all = progress(state, self.view.time, Some(agent)).into_iter();
@@ -127,7 +128,8 @@ impl<F: Forecast> Step<'_, F> {
         })
     }
 
-    /// Succeeds if the volumes cannot move.
+    /// Moves the volumes off the agent, and holds the reboot meanwhile. Returns `Ok` if they cannot
+    /// move at all, so that the reboot proceeds.
     fn move_volumes(&mut self, agent: AgentId, subject: &Subject) -> Result<(), Hold> {
         let state = &*self.view.state;
         let name = state.services.name_of(subject).0;

@@ -27,7 +27,8 @@ pub(super) struct Step<'a, F: Forecast> {
     pub memory: &'a mut Memory,
 }
 
-/// An upgrade itself waits for machines that are down, so only a turn that it has granted can overlap with a reboot.
+/// Whether an upgrade has permitted the node to restart. Only such a node can overlap with a
+/// reboot, because an upgrade waits for machines that are down before it continues.
 fn is_upgrading(node: &Node) -> bool {
     !node.is_overdue
         && node
@@ -152,7 +153,8 @@ impl<F: Forecast> Step<'_, F> {
         Some((why.to_owned(), is_blocked))
     }
 
-    /// Returns whether the machine takes the free slot. It does so during its first probe too, which keeps the order.
+    /// Returns whether the machine takes the free reboot slot. It holds the slot while its first
+    /// probe is pending, so that later machines do not overtake it.
     fn begin(&mut self, node: &Node) -> bool {
         let is_polling = self.rollout.waits_until_required
             && matches!(&self.memory.answer, Some((_, Ok(it))) if !it.is_required);
@@ -301,7 +303,7 @@ impl<F: Forecast> Step<'_, F> {
         }
     }
 
-    /// Leaves a drain that an operator has changed since.
+    /// Undoes the rollout's cordon, unless an operator has changed the agent's drain since.
     fn uncordon(&mut self, node: NodeId) {
         let state = &*self.view.state;
         let is_own = |agent: &AgentId| match (state.offers.orders(*agent), state.drains.get(*agent))

@@ -96,7 +96,7 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
         let is_kept = seen.in_earlier && !rollout.is_complete;
         if !rollout.is_removing && (seen.in_target || is_kept) {
             follow(rollout, &mut site, seen);
-            // Its first deployment may have just ended.
+            // Compute this again, because `follow` may have ended the site's first deployment.
             site.awaits_window = awaits_window(rollout, &site, seen);
         } else if site.owned.is_some() || site.phase() == Phase::Removing && is_lingering {
             site.set_phase(Phase::Removing);
@@ -129,7 +129,8 @@ fn claim(site: &mut Site, seen: &Observation) {
         Object::Absent | Object::Stopping => (None, false),
     };
     if site.owned.is_some() && site.owned != present {
-        // A restored service takes the number of newer orphans at its path, and keeps its definition.
+        // After a restore, a service that adopts newer orphaned tasks takes their service number,
+        // but keeps its definition. It still belongs to the rollout.
         if seen.predates_restore && is_of_site {
             (site.owned, site.written) = (present, None);
         } else {
@@ -139,7 +140,8 @@ fn claim(site: &mut Site, seen: &Observation) {
             site.set_phase(Phase::Idle);
         }
     }
-    // The phase is committed while the name is free, so what appears under it is the result of the write.
+    // `Writing` is committed only while no object has this name. An object that appears in this
+    // phase was therefore created by the rollout.
     if site.owned.is_none() && site.phase() == Phase::Writing && is_of_site {
         site.owned = present;
     }
@@ -206,7 +208,8 @@ fn check_budget(rollout: &mut Rollout, policy: &Sites) {
     let target = rollout.target.number;
     let sites = rollout.sites.values();
     let failed = sites.filter(|it| it.is_selected && it.has_failed(target) && !it.is_excused);
-    // A site that appears later has nothing to lose, and must not stop the others from catching up.
+    // After completion, ignore failures at new sites. Such a site had no working version to lose,
+    // and must not stop other sites from catching up.
     let failed = failed.filter(|it| !rollout.is_complete || it.version > 0);
     if failed.count() > policy.max_failures.unwrap_or(0) as usize
         && rollout.target.restores.is_none()

@@ -131,7 +131,8 @@ fn predates_restore(services: &Services, member: &str) -> bool {
     let row = ServiceId::new(member)
         .ok()
         .and_then(|id| services.service(&id));
-    // A restore advances the numbers of services and of instances to the same value.
+    // A restore advances the counters of services and of instances to the same value, so the check
+    // for an instance number also works for a service number.
     row.is_some_and(|it| {
         services.recovery.predates_restore(InstanceId {
             service: it.number,
@@ -227,7 +228,7 @@ fn progress(view: &View, id: &ServiceId, row: &ServiceRow) -> Health {
         UPDATE_WATCH
     };
     let uptime = services.uptime(row, view.time);
-    // Downloads do not count. An agent fails one that stalls.
+    // Download time does not count toward the start timeout. The agent fails a stalled download.
     let placed = services
         .instances_of(row.number)
         .filter_map(|(_, it)| it.placed());

@@ -102,7 +102,8 @@ fn expired(mut older: Vec<SnapshotRecord>, new: &SnapshotRecord, keep: u32) -> V
     while wanted > 0
         && let Some(kept) = older.pop()
     {
-        // An agent's claim alone must not displace a snapshot.
+        // A snapshot that is missing, or known only from an agent's inventory, does not count
+        // toward `keep`. Otherwise an agent's report alone could get a good snapshot deleted.
         wanted -= u32::from(!kept.is_learned && !kept.is_missing);
     }
     older.retain(|old| last.get(&old.rank()) != Some(&old.id));

@@ -58,7 +58,7 @@ pub(super) fn decide<'a>(upgrade: &mut Upgrade, nodes: &'a [Node]) -> Vec<&'a No
     };
     if let Some((node, phase)) = masters.0.iter().find(is_left) {
         let is_free = !groups.get(node.group()).is_some_and(Group::has_turn);
-        // The master that restarts may have the only copy.
+        // Wait until all masters have the binary: the one that restarts may hold the only copy.
         let is_copied = !masters.has(&Phase::Downloading);
         return Vec::from_iter((*phase == Phase::Ready && is_free && is_copied).then_some(*node));
     }
@@ -84,7 +84,8 @@ fn next_wave(upgrade: &Upgrade, groups: &BTreeMap<&str, Group>) -> Vec<String> {
         true => 1,
         false => upgrade.wave_size as usize,
     };
-    // A binary that cuts sites off looks like dark sites, so each open turn keeps its place in later waves.
+    // A site that the new binary has cut off looks like one that has lost its uplink. Each group
+    // with an unanswered turn therefore counts toward the size of later waves.
     let size = size.saturating_sub(groups.values().filter(|it| it.has_turn()).count());
     let mut ready = Vec::from_iter(groups.iter().filter(|(name, it)| {
         it.next().is_some() && (canaries.is_empty() || canaries.contains(name))

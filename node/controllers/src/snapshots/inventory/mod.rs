@@ -221,9 +221,9 @@ fn learn(
                 .map(|own| held.origins.get(at).copied().unwrap_or(own)),
         });
     }
-    // A restored ledger can give the id of a home to another service.
+    // After a restore, the id of an instance's volumes can belong to another service.
     let first = parts.first().filter(|it| it.name == held.name)?;
-    // Only its time places a snapshot of release 0.3 among the recorded ones.
+    // A snapshot of release 0.3 has no serial number, so only its timestamp can order it.
     let is_old = held.serial == 0
         && all
             .values()
