@@ -26,7 +26,8 @@ use tokio::net::unix::UCred;
 
 use crate::{dispatch, limits, uplink};
 
-/// Outside a site, it only starts the reports of the inventory. A node whose socket cannot be created runs without it.
+/// Starts an agent's snapshot inventory reports. In a site, it also opens the control socket and
+/// starts the audit reports. A node whose socket cannot be created runs without it.
 pub fn start(
     config: &NodeConfig,
     api: &Arc<Api>,

@@ -635,7 +635,7 @@ async fn ended(
         *agent = None;
         let Failure { hint, exit, .. } = agent_ended(error);
         if exit == Exit::Gone {
-            // Its proxies would accept connections that they cannot forward.
+            // Stop the data plane, which would accept connections that it cannot forward.
             shoal_dataplane::dismiss(directory);
         }
         tracing::error!(%error, hint, "the agent has stopped; the master on this node keeps running");
@@ -733,7 +733,7 @@ fn gossip_config(
 
 fn policy(config: &NodeConfig) -> Policy {
     let reach = match config.insecure {
-        // Certificates and tokens decide who may call, not the caller's address.
+        // With TLS, any address may connect: certificates and tokens authorize the caller.
         _ if config.tls => Reach::Insecure,
         true => {
             tracing::warn!(

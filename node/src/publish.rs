@@ -241,7 +241,8 @@ pub fn sources(me: &shoal_peer::Identity, window: &AgentHandle) -> Sources {
     }
 }
 
-/// Both addresses, unless one includes the other. Linux cannot bind a port on both of those.
+/// The addresses on which to publish ports. If one is a wildcard that includes the other, only the
+/// wildcard is returned, because Linux cannot bind the same port on both.
 fn addresses(own: IpAddr, extra: Option<IpAddr>) -> Vec<IpAddr> {
     let includes =
         |a: IpAddr, b: IpAddr| a == b || (a.is_unspecified() && (a.is_ipv6() || b.is_ipv4()));

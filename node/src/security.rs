@@ -125,7 +125,7 @@ pub fn start_sync(
         me: me.clone(),
         local: local.clone(),
         own: (config.roles.master).then(|| config.peer.advertise.clone()),
-        // In a remote site these are neighbours.
+        // In a remote site, `join` lists other agents of the site, and not masters.
         join: (config.site.as_ref()).map_or_else(|| config.join.clone(), |_| Vec::new()),
         gossiped: masters.clone(),
         rng: rng.child("trust"),

@@ -122,7 +122,8 @@ async fn serve(
         opened.notify_one();
     });
     let moved = async {
-        // A restart shortens the check for a copied data directory, so the node must have passed it.
+        // Restart for a new address only after the node has passed the check for a copied data
+        // directory, because a restarted node runs a shorter version of that check.
         opened.notified().await;
         address::changed(flags, used).await;
     };

@@ -150,7 +150,7 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
                 .map(|port| SocketAddr::new(*ip, port)),
             zookeeper: (ports.zookeeper.filter(|_| master && flags.zookeeper))
                 .map(|port| SocketAddr::new(*ip, port)),
-            // For frameworks without TLS. A node that is no agent does not use that port.
+            // A plain port for frameworks without TLS. The agent's port is free on this node.
             plain_http: (flags.tls && agent.is_none())
                 .then(|| SocketAddr::new(*ip, ports.agent_http)),
             ..common(flags, data, &name, *ip, ports)

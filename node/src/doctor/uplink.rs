@@ -23,7 +23,8 @@ pub fn look(config: &NodeConfig) -> Finding {
     judge(&config.masters, results.collect())
 }
 
-/// A reachable configured address stands in for the learned ones, because its master relays.
+/// Turns the probe results into a finding. If a configured address is reachable, unreachable
+/// addresses from the trust bundle are no error, because the configured master relays to them.
 fn judge(configured: &[HostPort], results: Vec<(&HostPort, Result<(), String>)>) -> Finding {
     let has_gateway = (results.iter()).any(|(at, it)| it.is_ok() && configured.contains(at));
     let (mut unreachable, mut is_relayed) = (Vec::new(), false);

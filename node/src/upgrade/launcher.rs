@@ -58,7 +58,7 @@ pub fn node(layers: &Layers) -> Result<(), Failure> {
         .is_some_and(|it| store.is_running(&it));
     if is_confirmed || successor.is_some() {
         match crashes::count_start(&data) {
-            // The supervisor that drove the crash loop starts the package again.
+            // Exit, so that the supervisor starts the package's binary again.
             Ok(Some(why)) => return Err(Failure::new(Exit::Failed, why, "the next start runs it")),
             Ok(None) => {}
             Err(error) => say(format_args!("shoal: cannot record this start: {error}")),
