@@ -36,7 +36,8 @@ impl Aimed {
         }
     }
 
-    /// A fault begins or ends. The masters are the first hosts.
+    /// Applies the beginning or the end of a targeted fault. The hosts below `masters` are the
+    /// masters.
     pub fn strike<P: Clone>(
         &mut self,
         (number, planned, begins): (usize, &Planned, bool),

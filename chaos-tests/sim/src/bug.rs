@@ -33,8 +33,8 @@ use crate::worlds::World;
 /// One deliberate defect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
-    /// A defect inside a state machine. The world of replicas has no master around its quorum, so
-    /// it reproduces the defect in its own clients and ledger.
+    /// A defect inside a state machine. `World::Replicas` runs Raft without the master's state
+    /// machine, so it reproduces the defect in its own clients and ledger.
     Machine(Defect),
     /// Masters' disks report writes as durable too early, so votes, terms and entries can be lost.
     ForgetSync,
@@ -200,7 +200,7 @@ pub const INJECTIONS: &[Injection] = {
         injection(C, ForgetSync, LOST),
         injection(C, Machine(AcknowledgeEarly), &[ACKNOWLEDGED_IS_DURABLE]),
         injection(C, Machine(ApplyRetries), &[APPLIED_ONCE, RESCINDS_ARE_TOLD]),
-        // An agent's hello that is applied again ends its session.
+        // If the ledger applies an agent's hello twice, the agent loses its session.
         injection(C, Machine(ForgetRequestIds), &[APPLIED_ONCE, CONVERGENCE]),
         injection(C, Machine(IgnoreSessions), &[NO_STALE_COMMAND, CONVERGENCE]),
         injection(C, Machine(ForgetOutcomes), &[EQUAL_HASHES, APPLIED_ONCE]),
@@ -208,7 +208,7 @@ pub const INJECTIONS: &[Injection] = {
         injection(
             C,
             GenerationNotRaised,
-            // Any message of such a master may be mistaken for an earlier one.
+            // A message of the restarted master may be mistaken for one from before the restart.
             &[ACKNOWLEDGED_IS_DURABLE, CONVERGENCE, LOSSES_ARE_NOTICED],
         ),
         injection(C, Machine(LeasesForever), &[LOSSES_ARE_NOTICED]),

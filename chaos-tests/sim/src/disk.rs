@@ -39,7 +39,8 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// This loss, or a smaller one if no node may permanently lose its disk at this moment.
+    /// Returns this loss. If `may` is false, a loss that would destroy the disk is reduced to the
+    /// writes in flight.
     pub fn of_one_at_a_time(self, may: bool) -> Loss {
         match self {
             Loss::Damage(Damage::Rot) | Loss::All if !may => Loss::UnderWay,

@@ -210,8 +210,8 @@ pub fn draw(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant) -> V
     plan
 }
 
-/// Adds disk faults and replayed commands to every third plan. The rest of a plan does not depend
-/// on it.
+/// Adds disk faults and replayed commands to every third plan. `rng` is a separate stream, so the
+/// other faults of a seed do not depend on this function.
 fn spoil(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
     if rng.chance(667) {
         return;
@@ -251,8 +251,8 @@ fn spoil(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant, plan: &
     }
 }
 
-/// Adds faults that target elections to every second plan. The rest of a plan does not depend on
-/// it.
+/// Adds faults that target elections to every second plan. `rng` is a separate stream, so the other
+/// faults of a seed do not depend on this function.
 fn aim(rng: &mut Prng, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
     if rng.chance(500) {
         return;

@@ -138,7 +138,7 @@ impl Feeds {
             let end = self.within(200);
             self.run_until(end);
         }
-        // Only the next update reveals that the last one vanished.
+        // An agent detects a lost update only when the next one arrives.
         if std::mem::take(&mut self.loss) > 0 {
             self.edit();
         }
@@ -254,7 +254,7 @@ impl Feeds {
         self.step(agent, Input::Report(report));
     }
 
-    /// Its disk may lack the last tables.
+    /// Restarts an agent. Its disk may lack the newest tables.
     fn restart_agent(&mut self, number: usize) {
         self.cut(|it| it.agent == number);
         let (unsaved, rng) = (self.pick(5), Prng::new(self.rng.next_u64()));

@@ -279,7 +279,7 @@ impl Lan {
                 let since = self.held_since(at);
                 if since.is_none() {
                     self.acquisitions += 1;
-                    // Probes that were sent before two parts of the LAN joined prove nothing.
+                    // ARP probes from before two parts of the LAN joined cannot find a rival.
                     let is_excused =
                         |since| now.since(since) <= DELAY || now < self.rewired + FAILOVER / 10;
                     self.require(

@@ -173,7 +173,7 @@ impl Layout for LogImage {
         bytes.extend([0; 64]);
         let durable = BEFORE + durable as u64;
         let mark = match damage {
-            // Its own write is not synced either.
+            // The mark of synced batches is not synced itself, so it can lag.
             Damage::Torn => BEFORE + rng.below(durable - BEFORE + 1),
             Damage::Rot => durable,
         };

@@ -21,13 +21,13 @@ pub enum World {
     Feed,
     /// Masters, agents, gossip, processes and frameworks.
     Cluster,
-    /// The same without frameworks: agents that reach no master for most of the time run jobs by themselves.
+    /// A cluster without frameworks, whose agents run local jobs and mostly reach no master.
     Alone,
-    /// The same with services only, under routine operations and restores from backups.
+    /// A cluster that runs only services, under routine operations and restores from backups.
     Services,
     /// Agents that form sites, and that replace each other's instances and run jobs without masters.
     Sites,
-    /// The same with exclusive services, hung agents and drifting clocks.
+    /// Sites with exclusive services, hung agents and drifting clocks.
     Exclusive,
     /// The databases of a site through cuts, moves, updates and failovers.
     SiteData,

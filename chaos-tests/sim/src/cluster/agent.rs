@@ -61,7 +61,7 @@ impl Layout for Records {
         let on_disk = [MAGIC.to_vec(), each.concat()].concat();
         let bytes = ruin(&on_disk, &[frame(&under_way[..begun])], damage, rng);
         let mark = match damage {
-            // Its own write is not synced either.
+            // The mark of synced bytes is not synced itself, so a power cut can lose it.
             Damage::Torn => 0,
             Damage::Rot => on_disk.len() as u64,
         };

@@ -221,7 +221,7 @@ fn plan(rng: &mut Prng, period: Duration, end: Instant) -> Vec<Planned> {
         let mut at = begin + between(rng, Duration::ZERO, 8 * SECOND);
         while at < end {
             let lasts = between(rng, 8 * SECOND, 30 * SECOND).min(end.since(at));
-            // Half of the time it can still reach the other agents.
+            // Half of the time, the agent can still reach the other agents.
             let others = if rng.chance(500) { MASTERS } else { NODES };
             let rest = (0..others).map(Host).filter(|other| *other != agent);
             let fault = Fault::Split {

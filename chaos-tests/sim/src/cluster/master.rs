@@ -156,7 +156,7 @@ impl Cluster {
         }
     }
 
-    /// Whether the last one that lost its disk has been replaced, as the newest ledger's quorum sees it.
+    /// Whether a master may lose its disk. The master that lost one last must have left the quorum.
     pub(super) fn may_wipe(&self) -> bool {
         let Some(old) = self.wiped else {
             return true;

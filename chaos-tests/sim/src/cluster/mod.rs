@@ -68,8 +68,8 @@ const NODES: usize = MASTERS + AGENTS;
 const FRAMEWORKS: usize = 3;
 /// All hosts: nodes, frameworks, and the operator's.
 const HOSTS: usize = NODES + FRAMEWORKS + 1;
-/// How long the world may take to settle after the faults. An agent that the gossip believes to be
-/// alive keeps its lease for 75 s, an update is repeated after at most 600 s.
+/// How long the world may take to converge after the faults. An agent that gossip considers alive
+/// keeps its lease for 75 s, and a status update is resent after at most 600 s.
 const CALM: Duration = Duration::from_secs(900);
 /// How often convergence is checked.
 const ASK: Duration = Duration::from_secs(5);
@@ -228,7 +228,7 @@ pub struct Cluster {
     echoes: echo::Echoes,
     /// The workload of a cluster that only runs scheduled jobs.
     times: Option<times::Times>,
-    /// The same for local jobs, which agents schedule themselves.
+    /// The workload of a cluster that only runs local jobs, which agents schedule themselves.
     alone: Option<alone::Alone>,
     /// The operator of a cluster that runs only services.
     workload: Option<services::Workload>,

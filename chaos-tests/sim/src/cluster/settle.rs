@@ -22,7 +22,7 @@ impl Cluster {
             .or_else(|| self.unsettled_gossip())
     }
 
-    /// The same for a cluster without frameworks.
+    /// Like `unsettled`, for a cluster without frameworks.
     pub(super) fn unsettled_without_frameworks(&self) -> Option<String> {
         self.unsettled_masters()
             .or_else(|| self.unsettled_agents())

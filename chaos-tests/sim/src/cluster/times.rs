@@ -94,7 +94,7 @@ impl Times {
     }
 
     pub(super) fn began(&mut self, run: u64, task: &TaskKey, start: Timestamp) {
-        // The third part of the id is the job's name.
+        // The id is `ct:DUE:ATTEMPT:NAME:NUMBERS`.
         let name = task.task.as_str().split(':').nth(3);
         if let Some(job) = name.and_then(|name| name.parse().ok()) {
             let end = None;

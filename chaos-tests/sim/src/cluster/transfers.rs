@@ -28,7 +28,7 @@ pub(super) fn next_command(
     restores: Restores,
 ) -> Option<ServicesCommand> {
     let (services, path) = (&state.services, any(rng, DATABASES));
-    // As the guide to recovery advises.
+    // After the faults, cancel a transfer that is in doubt, as the recovery guide advises.
     if let Some(transfer) = services
         .volumes
         .transfers

@@ -543,7 +543,7 @@ impl World {
             self.queue.push(at, closed);
             return;
         };
-        // The connection and its answer.
+        // Two segments can be lost: the connection request and its answer.
         let late = self.resent(2, CONNECT_AGAIN);
         let free = self.now() + late + 2 * self.latency();
         let node = &mut self.nodes[index as usize];

@@ -15,7 +15,8 @@ pub const SERVICE: &str = "/archive";
 pub(super) struct DirectoriesKeepTheirService {
     /// The first instance that was seen running, and its agent.
     started: Option<(InstanceId, AgentId)>,
-    /// The instances up to this number were created before that, and may have been placed anywhere.
+    /// The instances up to this number were created before the first one ran, and may have been
+    /// placed anywhere.
     earlier: u64,
 }
 

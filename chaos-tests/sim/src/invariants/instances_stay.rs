@@ -24,7 +24,7 @@ impl Invariant for InstancesStay {
         let Fact::Started { node, task, .. } = fact else {
             return Ok(());
         };
-        // Tasks of runs and jobs have no such name.
+        // The task ids of runs and jobs contain no instance id.
         let Some(instance) = InstanceId::parse(task.task.as_str()) else {
             return Ok(());
         };

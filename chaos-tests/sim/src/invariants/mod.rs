@@ -400,7 +400,8 @@ pub enum Fact<'a> {
     },
     /// An agent accesses its copy of a volume.
     Volume(NodeId, &'a shoal_api::Volume, Access),
-    /// The same for the database of a site. Moving diverged data to the trash does not count.
+    /// An agent accesses a volume of a site's database. Moving diverged data to the trash does not
+    /// count.
     SiteVolume(NodeId, &'a shoal_api::Volume, Access),
     /// The leader asks for the output of a run, at this true time.
     OutputRequested(JobRunId, Instant),
@@ -418,7 +419,7 @@ pub enum Fact<'a> {
         /// The latest time that the agent's clock may legitimately show.
         at: Timestamp,
     },
-    /// A process was started for such a time.
+    /// A process was started for a scheduled time that its agent has claimed.
     Fired(Firing),
     /// A master is asked to create or edit a job.
     JobWritten(&'a JobWrite),
@@ -434,7 +435,8 @@ pub enum Fact<'a> {
     },
     /// After the faults, agents have stopped running local jobs and have reported all runs.
     AllTold,
-    /// After that: a local job that was unchanged since its creation had this scheduled time.
+    /// A local job that was unchanged since its creation had this scheduled time. It is reported
+    /// after [`Fact::AllTold`].
     Due {
         /// The job's number.
         job: u64,
@@ -738,7 +740,7 @@ impl Watch {
             processes_are_delegated::NAME,
             times_run_once::NAME,
         ];
-        // The list of every world with restores is a prefix of this one.
+        // `zip` is safe: the invariants of every world with restores are a prefix of this list.
         let fresh = Watch::of_whole().invariants;
         for (invariant, fresh) in self.invariants.iter_mut().zip(fresh) {
             if !kept.contains(&invariant.name()) {

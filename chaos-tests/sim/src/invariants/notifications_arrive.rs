@@ -30,10 +30,10 @@ impl Invariant for NotificationsArrive {
             return Ok(());
         };
         let mut removed = std::mem::take(&mut self.received);
-        // The channels have heard of a problem that has become an error.
+        // Skip escalations, because the channels have already received their problem.
         let is_news = |row: &Queued| row.audience.is_none_or(|it| !it.is_escalation);
         for row in queued(state).into_iter().filter(is_news) {
-            // A restored notification brings its earlier deliveries.
+            // A notification from a restored backup starts with its recorded deliveries.
             self.received
                 .insert(row.key, removed.remove(&row.key).unwrap_or(row.delivered));
         }

@@ -49,7 +49,7 @@ struct Data {
     changed: Instant,
     /// The copy that was written last.
     used: Option<(NodeId, u64)>,
-    /// Whether the masters were restored from a backup that lacks that change.
+    /// Whether the masters were restored from a backup that is older than `changed`.
     is_forgotten: bool,
 }
 

@@ -33,7 +33,7 @@ impl Invariant for OutputsAreCollected {
         let jobs = &state.jobs;
         for (run, tried) in self.unread.extract_if(.., |run, _| !jobs.is_unread(*run)) {
             let lasted = tried.map(|(first, latest)| latest.since(first));
-            // The leader's monotonic clock drifts.
+            // Allow 10% less, because the leader's monotonic clock drifts.
             if jobs.ended(run).is_some()
                 && jobs.output(run).is_none()
                 && lasted < Some(OUTPUT_KEEP * 9 / 10)

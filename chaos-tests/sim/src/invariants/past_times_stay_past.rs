@@ -55,7 +55,7 @@ impl Invariant for PastTimesStayPast {
         };
         for (_, row) in state.jobs.jobs() {
             let Trigger::Schedule(schedule) = &row.spec.trigger else {
-                // It may inherit the schedule of a new job.
+                // The job may later inherit a new job's schedule, so forget its old one.
                 self.created.remove(&row.number);
                 continue;
             };

@@ -1,4 +1,5 @@
-//! What is really true of one site at one moment. The invariants of sites compare the agents' decisions with it.
+//! A *picture* is the true state of one site at one moment. The invariants of sites compare the
+//! agents' decisions with it.
 
 use std::time::Duration;
 

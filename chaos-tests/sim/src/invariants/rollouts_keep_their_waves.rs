@@ -78,7 +78,7 @@ fn check_wave(old: &Rollout, new: &Rollout, records: &Records) -> Result<(), &'s
     }
     let policy = new.target.read().expect("it is a definition").sites();
     let is_guarded = !policy.canaries.is_empty() && !new.is_promoted && !new.is_complete;
-    // The operator sets only windows that are closed.
+    // The simulated operator sets only update windows that never open during a run.
     let is_closed = |site: &&String| {
         new.sites[*site].version > 0 && !site_settings::of(records, site).update_window.is_empty()
     };

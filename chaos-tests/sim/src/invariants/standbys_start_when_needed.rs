@@ -24,7 +24,8 @@ impl StandbysStartWhenNeeded {
                     .tasks
                     .iter()
                     .filter(|task| task.is_healthy && Some(&task.key) != starting);
-                // After a restart, gossip accepts a neighbour's notes only once that has answered a challenge.
+                // A link must work in both directions: after a restart, gossip accepts a
+                // neighbour's notes only once the neighbour has answered a challenge.
                 let is_linked = |other: usize| site.reaches(other, at) && site.reaches(at, other);
                 let seen = healthy.filter(|task| is_linked(task.member));
                 let stable = seen.clone().filter(|task| {
@@ -80,7 +81,7 @@ pub(super) struct StandbysStartWhenNeeded {
     lacked: BTreeMap<(NodeId, ServiceId), BTreeSet<Instant>>,
     /// Standbys whose process was started and not stopped. Their agent may restart it like that of any instance.
     serving: BTreeSet<TaskKey>,
-    /// The same for processes that are healthy and stable.
+    /// Like `lacked`, but counts only the processes that are healthy and stable.
     lacked_stable: BTreeMap<(NodeId, ServiceId), BTreeSet<Instant>>,
 }
 

@@ -86,7 +86,7 @@ impl UpdatesAreOrderly {
         let (mut left, mut ended) = (adopted.count() as u32, None);
         for (id, before) in was {
             let Some(now) = is.get(id) else {
-                // It may have served until a moment ago.
+                // A removed instance may have been healthy until this entry, so it counts.
                 left += u32::from(stays(before));
                 continue;
             };

@@ -73,7 +73,7 @@ impl Terms {
         pace: (seconds(30), seconds(60)),
     };
 
-    /// The same in little more than a minute.
+    /// The original test, shortened to little more than a minute.
     pub const SHORT: Terms = Terms {
         name: "short",
         adds: seconds(40),

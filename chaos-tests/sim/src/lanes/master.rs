@@ -11,7 +11,7 @@ use shoal_api::{ClusterId, Epoch, Fence, StatusUpdate, TaskKey};
 use super::checks::LEDGER_IS_SPARED;
 use super::{Lanes, pin};
 
-/// STARTING, RUNNING and KILLED.
+/// The status updates of one pin: STARTING, RUNNING and KILLED.
 const UPDATES_PER_PIN: u64 = 3;
 
 /// What the ledger holds on one agent.

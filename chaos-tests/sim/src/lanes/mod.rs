@@ -267,7 +267,7 @@ impl Lanes {
         self.stop_agent(host, outage);
     }
 
-    /// Half of the time, its streams go silent instead of closing.
+    /// Kills and restarts a placer. Half of the time, its streams go silent instead of closing.
     fn kill_placer(&mut self, at: usize) {
         let generation = self.placers[at].generation + 1;
         let new = PlacerNode::new(self.queue.now(), generation, self.rng.next_u64());

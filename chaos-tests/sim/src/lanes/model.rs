@@ -128,7 +128,8 @@ struct Model<'a> {
     /// Each placer, with its scheduled wake-up.
     placers: Vec<(Placer, Option<Instant>)>,
     workers: Vec<(Worker, Arc<Assignment>)>,
-    /// The agent of each stream of each placer. A worker numbers a stream by both.
+    /// The agent of each stream, by placer and stream id. A worker's id for the stream combines
+    /// both.
     agents: BTreeMap<(usize, StreamId), usize>,
     ends: Vec<Instant>,
 }

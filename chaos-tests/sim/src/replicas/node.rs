@@ -133,7 +133,7 @@ impl Replicas {
 
     pub(super) fn disk_done(&mut self, host: Host, through: u64) {
         if self.hosts.get(host).disk_broken {
-            // It halts, and its operator resets it.
+            // After a failed sync the replica halts, and its operator wipes its disk.
             self.hosts.get_mut(host).disk_broken = false;
             self.crash(host, Death::Process, Loss::All);
             return;

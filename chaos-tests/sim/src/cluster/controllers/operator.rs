@@ -16,7 +16,7 @@ use crate::cluster::builtin::any;
 use crate::cluster::services::{Phase, change};
 use crate::cluster::whole::{Feature, Features, secret};
 
-/// The end of a script that exits with an error.
+/// The suffix of a `Script` command that makes it exit with code 1.
 const FAILS: &str = " 1 0";
 
 #[derive(Debug)]

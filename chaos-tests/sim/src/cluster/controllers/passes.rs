@@ -1,4 +1,5 @@
-//! The data plane of moves and restores. A pass outlives the leader that began it, and the target fences it.
+//! Simulates the copying of volumes for moves and restores. A *pass* is one copy from the source to
+//! the target. It outlives the leader that began it, and the target rejects outdated passes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,7 +53,7 @@ impl Cluster {
         }
     }
 
-    /// Every running database writes to its volumes.
+    /// Simulates a write of every running database to its volumes.
     pub(super) fn write_volumes(&mut self) {
         for at in 0..self.agents.len() {
             let running = self.agents[at].keeper.processes().filter(|it| it.runs());

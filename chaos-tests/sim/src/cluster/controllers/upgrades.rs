@@ -1,6 +1,6 @@
 //! Upgrades of the binary: the operator, and a model of each node around its real durable state.
 //!
-//! A trial only takes time. It is interrupted if its host crashes.
+//! The trial run of a new binary is modelled as a delay, which a crash of its host interrupts.
 
 use std::collections::BTreeMap;
 

@@ -33,7 +33,7 @@ pub(super) struct Databases {
     rng: Prng,
     /// When the uplink fails, the latest first.
     cuts: Vec<Instant>,
-    /// When each database last ran, or had an excuse.
+    /// When each database last ran, or was allowed to be down because its site had a fault.
     served: BTreeMap<&'static str, Instant>,
     pub counts: BTreeMap<&'static str, u64>,
 }

@@ -44,7 +44,8 @@ pub(super) fn draw_faults(rng: &mut Prng, hosts: &[Host], end: Instant, plan: &m
         let host = hosts[rng.below(hosts.len() as u64) as usize];
         let rest = Vec::from_iter(hosts.iter().copied().filter(|other| *other != host));
         let lasts = between(rng, 2 * SECOND, 90 * SECOND);
-        // A rival that has not heard the member for long has a standby that waits for the lease.
+        // Half of the time, another member first stops receiving from `host`. Its standby then
+        // competes for the lease.
         let rival = rng
             .chance(500)
             .then(|| rest[rng.below(rest.len() as u64) as usize]);

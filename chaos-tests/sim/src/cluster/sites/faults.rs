@@ -10,7 +10,8 @@ use crate::cluster::{MASTERS, NODES};
 use crate::faults::{Fault, Planned};
 use crate::network::{Death, Host, between};
 
-/// The shortest fault of a link. The picture of a site, which is taken every second, must show each one.
+/// The shortest fault of a link. It exceeds the second between two `SitePicture`s, so that the
+/// invariants see every fault.
 const SHORTEST: Duration = Duration::from_millis(1_200);
 
 /// Draws episodes that begin before `end`. The last ones finish later.
@@ -132,7 +133,8 @@ impl Planner<'_> {
         self.add(at, lasts, fault);
     }
 
-    /// All machines of the site go off, often while a time of its job is still open for the later holders.
+    /// Cuts the power of all machines of the site. Half of the time that is just after a scheduled
+    /// time of its job, while the later holders of the job may still start the run.
     fn power_cut(&mut self, mut at: Instant) {
         let site = self.site;
         if self.rng.chance(500) {

@@ -5,7 +5,8 @@ use shoal_agent::{Input, Manual};
 use super::{FIRST, Phase};
 use crate::cluster::{Cluster, MASTERS};
 
-/// Seconds after a scheduled time. The first holder's run is over, and the second holder's turn has not come.
+/// Seconds from a scheduled time to the manual run. The first agent that holds the job has finished
+/// the scheduled run by then, and the second may not start it yet.
 const OFFSET: u64 = 5;
 
 impl Cluster {

@@ -1,4 +1,5 @@
-//! Takes the pictures of sites that their invariants check, and keeps a log for the report of a violation.
+//! Builds the `SitePicture`s that the invariants of sites check, and keeps a log for the report of
+//! a violation.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::network::Host;
 
 /// How long a process takes until it answers requests.
 const WARM_UP: Duration = Duration::from_secs(2);
-/// By then the third holder of a job has taken a time.
+/// The delay after a scheduled time by which even the third agent that holds a job has claimed it.
 const OVERDUE: Duration = Duration::from_secs(24);
 
 impl Sites {

@@ -25,14 +25,15 @@ const RELEASES: u16 = 15;
 /// A member that receives the first member's notes for this long has stored their overrides.
 const HEARS_WITHIN: Duration = Duration::from_secs(13);
 
-/// The last command in a site. All commands go to its first member.
+/// The last local command in a site. All commands go to the site's first member.
 #[derive(Debug)]
 pub(super) struct Issued {
     action: Action,
     at: Instant,
-    /// The release that it was about, once it is acknowledged.
+    /// The release that the command applies to, once the command is acknowledged.
     release: Option<i64>,
-    /// For each member, when it has certainly heard of it. A time in the future moves while the link is down.
+    /// For each member, the time by which it has certainly received the command. A future time is
+    /// postponed while the link is down.
     heard: Vec<Instant>,
 }
 
@@ -172,7 +173,7 @@ impl Cluster {
         let id = site.controlled()?.id.clone();
         let (issued, members) = (site.issued.as_mut()?, &site.picture.members);
         let (action, at, release) = (issued.action, issued.at, issued.release?);
-        // A new release ends a suspension, and the old standbys cover for it.
+        // A new release ends a suspension, so the old standbys may start again.
         let frees_standbys = action == Action::Suspend
             && services
                 .versions(&id)

@@ -95,7 +95,7 @@ impl Cluster {
         };
         let (now, site, mut failing) = (self.queue.now(), &mut all[sickness.site], Vec::new());
         let is_sick = sickness.during.contains(&now);
-        // Until it begins, the sickness of one member follows a process.
+        // Until the fault begins, its only member is set to one that runs an instance.
         if let ([member], Some(service)) =
             (&mut sickness.members[..], site.picture.services.first())
             && now < sickness.during.start
@@ -120,7 +120,7 @@ impl Cluster {
             }
         }
         sickness.hung = failing.iter().map(|(_, task, _)| task.clone()).collect();
-        // The last crash is followed by the longest backoff.
+        // The site counts as disturbed for 10 s more, the longest backoff after a crash.
         if (sickness.during.start..sickness.during.end + 10 * SECOND).contains(&now)
             || !failing.is_empty()
         {

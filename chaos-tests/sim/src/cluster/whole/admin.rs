@@ -41,7 +41,8 @@ pub(in crate::cluster) fn secret() -> Secret {
     }
 }
 
-/// The team that owns the lock of the ZooKeeper clients. With a share of 0, they cannot create it.
+/// The team that owns the lock of the ZooKeeper clients. While its `kv_quota` is 0, the clients
+/// cannot create the lock.
 fn team(state: &State) -> TeamRecord {
     TeamRecord {
         kv_quota: Some(state.records.revision() % 3 * 4096),
@@ -126,7 +127,8 @@ impl Cluster {
         }
     }
 
-    /// Superseded copies of volumes are too short-lived for the random snapshots.
+    /// Checks extra ledger snapshots while a superseded copy of a volume exists. Such copies are
+    /// too short-lived for the random snapshots to cover.
     fn snapshot_superseded_copies(&mut self) {
         let has_copy = self
             .newest
@@ -191,7 +193,7 @@ impl Cluster {
         })
     }
 
-    /// A full share is a fault, so it ends with the others.
+    /// Deletes the team after the faults, because an exhausted `kv_quota` counts as a fault.
     fn remove_team(&self) -> Option<Request> {
         self.whole
             .as_ref()
@@ -220,7 +222,8 @@ impl Cluster {
         });
         let jobs = jobs.map(|name| Request::ChangeJobs(JobsCommand::Remove(name.clone())));
         let mut requests: Vec<_> = services.map(Request::ChangeServices).chain(jobs).collect();
-        // `shoal status` tells the operator to kill these, unless their service is about to be applied again.
+        // Kill orphans as `shoal status` advises, unless their service is about to be applied
+        // again.
         let is_settled = |orphans: &Unmanaged| {
             phase == Some(Phase::Removing)
                 || !self.must_converge(&orphans.path)

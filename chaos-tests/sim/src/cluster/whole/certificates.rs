@@ -17,7 +17,8 @@ use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::operator::DESK;
 
 const DIRECTORY: &str = "acme";
-/// In seconds. A certificate outlives a run, but looks expired to a clock that has jumped.
+/// The lifetime of a certificate in seconds. It exceeds a run, but a clock that has jumped sees the
+/// certificate as expired.
 const LIFETIME: i64 = 6_000;
 
 /// A stand-in for the settings of the ingress and its CA.

@@ -42,7 +42,8 @@ pub(super) struct Jump {
 
 impl Jump {
     pub(super) fn draw(rng: &mut Prng, faulty: Duration) -> Jump {
-        // An agent that was less than a day ahead of the masters waits for its clock, which takes longer than a run.
+        // The agents never jump alone by less than a day. They would then wait for their clocks to
+        // catch up, which takes longer than a run.
         let (first, end, ahead) = any(
             rng,
             [
@@ -88,7 +89,8 @@ impl Cluster {
         let Some(jump) = self.whole.as_mut().and_then(|whole| whole.jump.as_mut()) else {
             return;
         };
-        // Without a leader, only the agents would have been ahead, which `draw` excludes for a short jump.
+        // Keep a short jump active until a leader has recorded it. Otherwise only the agents would
+        // have been ahead, which `draw` excludes.
         let awaits_leader = jump.is_active
             && jump.ahead < CLOCK_AHEAD
             && !jobs.jobs().any(|(_, row)| row.is_ahead_of(now));
@@ -115,7 +117,7 @@ impl Cluster {
         else {
             return Vec::new();
         };
-        // The jobs of rollouts are first due in a leap year.
+        // Skip the jobs of rollouts, whose first scheduled time is always far in the future.
         let ahead = state
             .jobs
             .jobs()

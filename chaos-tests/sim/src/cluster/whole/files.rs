@@ -77,7 +77,7 @@ impl Cluster {
         let write = JobWrite::new(job, spec, Past::default(), WriteMode::Apply, now);
         steps.push(Step::Jobs(JobsCommand::Write(Box::new(write))));
         if rng.chance(400) {
-            // The ledger refuses to create a service twice.
+            // This makes the batch fail, because the ledger refuses to create a service twice.
             steps.push(steps[0].clone());
         }
         let mut records = Transaction::new(&self.newest.1.records);

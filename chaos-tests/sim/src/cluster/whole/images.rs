@@ -25,7 +25,7 @@ use crate::network::Host;
 
 /// The service, and the name of the bundle that it runs as its image.
 const SERVICE: &str = "/reap-images";
-/// A run is too short for the node's interval.
+/// The interval of image collection. A run is too short for the real `IMAGE_SWEEP`.
 const SWEEP: Duration = Duration::from_secs(8);
 /// The longest time that a request to an agent takes.
 const LATENCY: Duration = Duration::from_secs(2);
@@ -40,7 +40,8 @@ impl Pulls for NoPulls {
     }
 }
 
-/// Only the world with images sweeps more often than a node.
+/// The image controller. It uses the short [`SWEEP`] interval only in the world of the whole
+/// system.
 pub(in crate::cluster) fn controller(world: &Cluster) -> impl Simulated + use<> {
     Images::new(NoPulls, world.whole.as_ref().map_or(IMAGE_SWEEP, |_| SWEEP))
 }

@@ -341,7 +341,7 @@ impl Cluster {
                     .flatten()
                     .any(|it| self.must_converge(&it.service))
             }),
-            // The invariants of sites cannot tell such a kill from a decision of the masters.
+            // Kill no instance of a site: its invariants would blame the masters for the kill.
             Order::Services(ServicesCommand::Kill { instances, .. }) => {
                 let mut of_sites = services
                     .services()

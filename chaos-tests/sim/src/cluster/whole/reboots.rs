@@ -17,7 +17,7 @@ use crate::network::{Death, Host, between};
 const SECOND: Duration = Duration::from_secs(1);
 const AGENTS: usize = 2;
 
-/// All services are removed by then.
+/// A forecast that a reboot stops no service. All services are removed before the reboots begin.
 #[derive(Debug)]
 pub(super) struct NoServices;
 
