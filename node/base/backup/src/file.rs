@@ -1,11 +1,10 @@
-//! Backups: one file that holds the whole ledger of a cluster at one index, for a restore.
+//! The backup file, which holds the whole ledger of a cluster at one index.
 //!
 //! ```text
 //! magic 8 bytes | format u32 | frame of the header | frame of each chunk | end
 //! ```
 //!
-//! Written as it arrives and read piece by piece. What deliberately does not live here: what the chunks
-//! mean, and where a restore puts them.
+//! It is written and read as a stream. This module neither interprets the chunks nor restores them.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -23,45 +22,46 @@ use crate::frames::{self, FrameError, Frames};
 pub const MAGIC: &[u8; 8] = b"shoalbk1";
 /// The newest format that this version reads.
 ///
-/// Up to this level, a backup's format is the level of its ledger. Later backups have format 1, because the framing has
-/// never changed: older command lines can then check and keep them. The chunks hold the level, which guards a restore.
+/// Up to this level, a backup's format is the level of its ledger. Later backups have format 1, so
+/// that older command lines can check and store them: the framing has never changed. A restore
+/// checks the level that the chunks hold.
 const FORMAT: FormatLevel = Feature::StableBackupFormat.last_level_without();
 /// Bytes before the first frame.
 const HEAD: u64 = 12;
 
-/// What a backup is of.
+/// The metadata of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHeader {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// The life of it.
+    /// The cluster's incarnation.
     pub incarnation: Incarnation,
-    /// The last entry in it.
+    /// The index of the last log entry that the backup includes.
     pub index: Index,
-    /// The term in which it was taken.
+    /// The Raft term in which the backup was taken.
     pub term: Term,
-    /// When, by the calendar of the master that gave it.
+    /// When the backup was taken, by the wall clock of the master that created it.
     pub taken: Timestamp,
-    /// The software of that master, digits and dots.
+    /// The Shoal version of that master, such as `0.1.0`.
     pub version: String,
-    /// Who voted and learned.
+    /// The Raft voters and learners.
     pub membership: Membership,
-    /// The masters by name, with the address of their API.
+    /// The name and the API address of each master.
     pub masters: Vec<(String, String)>,
 }
 
-/// Why a file is not a backup that can be used.
+/// Why a file cannot be used as a backup.
 #[derive(Debug, Error)]
 pub enum BackupError {
-    /// The kernel refuses.
+    /// The file cannot be read.
     #[error("cannot read {}: {error}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         error: std::io::Error,
     },
-    /// It is something else.
+    /// The file is not a Shoal backup.
     #[error("{} is not a Shoal backup", .0.display())]
     Foreign(PathBuf),
     /// A newer version wrote it.
@@ -72,22 +72,22 @@ pub enum BackupError {
     Newer {
         /// The file.
         path: PathBuf,
-        /// Its form.
+        /// The file's format version.
         format: u32,
     },
-    /// Not what was written.
+    /// The file is corrupt or truncated.
     #[error("{} is damaged at byte {offset}: {why}; use another backup", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset of the damage.
         offset: u64,
-        /// What was found.
+        /// A description of the damage.
         why: &'static str,
     },
 }
 
-/// Gives the bytes of a backup, to be sent in order: the head, each chunk, the end.
+/// Encodes a backup as a stream. Send the head, each chunk and the end, in that order.
 #[derive(Debug, Default)]
 pub struct BackupBytes {
     chunks: u32,
@@ -115,7 +115,7 @@ impl BackupBytes {
         out.freeze()
     }
 
-    /// The bytes before a chunk; the chunk follows.
+    /// The frame header of a chunk. The caller sends the chunk after it.
     pub fn before(&mut self, chunk: &[u8]) -> Bytes {
         self.chunks += 1;
         Bytes::copy_from_slice(&frames::before(chunk))
@@ -139,7 +139,7 @@ impl Backup {
     /// Opens a backup and reads its header.
     ///
     /// # Errors
-    /// [`BackupError`] says what the file is instead.
+    /// The file is unreadable, damaged, from a newer version, or not a backup.
     pub fn open(path: &Path) -> Result<Backup, BackupError> {
         let io = |error| BackupError::Io {
             path: path.to_owned(),
@@ -154,7 +154,7 @@ impl Backup {
 }
 
 impl<R: Read> Backup<R> {
-    /// Reads the header of what comes from that path.
+    /// Reads the header of a backup from `reader`. `path` names the file in errors.
     pub fn read(path: &Path, mut reader: R) -> Result<Backup<R>, BackupError> {
         let io = |error| BackupError::Io {
             path: path.to_owned(),
@@ -193,21 +193,21 @@ impl<R: Read> Backup<R> {
         })
     }
 
-    /// What it is of.
+    /// The backup's metadata.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }
 
-    /// The next chunk of the ledger; `None` after the last, once the file is known to be whole.
+    /// The next chunk of the ledger. Returns `None` after the last one, if the file is complete.
     ///
     /// # Errors
-    /// [`BackupError::Damaged`] with the place, or the kernel refuses.
+    /// [`BackupError::Damaged`] with the offset, or [`BackupError::Io`].
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, BackupError> {
         let path = &self.path;
         self.frames.read(1).map_err(|error| translate(path, error))
     }
 
-    /// How far it has been read, in bytes.
+    /// The number of bytes read so far.
     pub fn offset(&self) -> u64 {
         self.frames.offset()
     }

@@ -1,10 +1,10 @@
-//! Frames: how snapshots and backups hold pieces of bytes, each with its checksum.
+//! The framing of snapshots and backups: a sequence of byte strings, each with a checksum.
 //!
 //! ```text
 //! { length u32 | crc32 u32 | piece }* | end u32 | count u32
 //! ```
 //!
-//! What deliberately does not live here: what the pieces are, and the magic before them.
+//! The caller interprets the pieces, and handles the magic bytes before the first frame.
 
 use std::io::{self, Read};
 
@@ -12,11 +12,11 @@ use bytes::{BufMut, Bytes};
 
 use crate::limits::CHUNK_BYTES;
 
-/// Stands where a length would: no piece is that long, while one may well be empty.
+/// The end marker, in place of a length. No piece is this long, whereas 0 is a valid length.
 pub const END: u32 = u32::MAX;
 const _: () = assert!(CHUNK_BYTES < END as usize);
 
-/// What stands before a piece.
+/// The frame header of a piece: its length and its checksum.
 pub fn before(piece: &[u8]) -> [u8; 8] {
     assert!(
         piece.len() <= CHUNK_BYTES,
@@ -29,7 +29,7 @@ pub fn before(piece: &[u8]) -> [u8; 8] {
     )
 }
 
-/// What stands after so many pieces.
+/// The trailer that follows `count` pieces.
 pub fn end(count: u32) -> [u8; 8] {
     pair(END, count)
 }
@@ -45,18 +45,18 @@ fn pair(first: u32, second: u32) -> [u8; 8] {
 /// Why the next piece cannot be read.
 #[derive(Debug)]
 pub enum FrameError {
-    /// The kernel refuses.
+    /// An I/O error.
     Io(io::Error),
-    /// These bytes were not written so.
+    /// The data is corrupt or truncated.
     Damaged {
-        /// The beginning of the frame.
+        /// The byte offset of the frame.
         offset: u64,
-        /// What was found.
+        /// A description of the damage.
         why: &'static str,
     },
 }
 
-/// Reads frames one by one, from behind the magic; holds one piece at a time.
+/// Reads the frames that follow the magic bytes. It holds one piece in memory at a time.
 #[derive(Debug)]
 pub struct Frames<R> {
     reader: R,
@@ -66,7 +66,7 @@ pub struct Frames<R> {
 }
 
 impl<R: Read> Frames<R> {
-    /// From a reader that stands at that offset of its file.
+    /// Wraps a reader that is positioned at `offset` in its file.
     pub fn new(reader: R, offset: u64) -> Frames<R> {
         Frames {
             reader,
@@ -76,8 +76,8 @@ impl<R: Read> Frames<R> {
         }
     }
 
-    /// The next piece; `None` after the last, once the count and the end of the file are as they must
-    /// be. `uncounted` pieces, heads, are not in the count.
+    /// The next piece. Returns `None` at the trailer, if its count matches and no data follows. The
+    /// trailer's count excludes `uncounted` header pieces.
     pub fn read(&mut self, uncounted: u32) -> Result<Option<Bytes>, FrameError> {
         if self.ended {
             return Ok(None);
