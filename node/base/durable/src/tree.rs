@@ -18,7 +18,7 @@ pub fn sync_path(directory: &Path) -> io::Result<()> {
         match File::open(path) {
             Ok(file) if file.metadata()?.dev() == device => file.sync_all()?,
             Err(error) if error.kind() != ErrorKind::PermissionDenied => return Err(error),
-            // This process has created neither a directory above a mount point nor one that it cannot read.
+            // Stop at a mount point or an unreadable directory: this process did not create it.
             Ok(_) | Err(_) => break,
         }
     }
@@ -40,8 +40,9 @@ pub fn sync_tree(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// The files and directories of a tree, parents first and files last. Synced in reverse, a journal commits the
-/// directories with the first file. `None` if it is large or cannot be listed.
+/// Lists the directories of a tree, parents first, and then its files. Returns `None` if the tree
+/// is large or cannot be listed. The caller syncs in reverse order, so that a journaling file
+/// system commits the directories together with the first file.
 fn list_small(root: &Path) -> Option<Vec<PathBuf>> {
     let (mut found, mut pending) = (vec![root.to_owned()], vec![root.to_owned()]);
     let mut files = Vec::new();

@@ -46,7 +46,7 @@ pub fn parse(table: &str) -> BTreeMap<String, FileSystem> {
         let point = left.split(' ').nth(4)?.replace("\\040", " ");
         let mut right = right.split(' ');
         let (kind, source) = (right.next()?, right.next()?);
-        // The automount units of systemd are as common for local disks.
+        // `autofs` counts as a network mount, except systemd's, which is often a local disk.
         let is_network =
             NETWORK_TYPES.contains(&kind) || (kind == "autofs" && source != "systemd-1");
         let kind = kind.to_owned();

@@ -21,7 +21,8 @@ impl std::fmt::Debug for Key {
 }
 
 impl Key {
-    /// The master key follows from the password, so a repeated or concurrent creation agrees on it.
+    /// Derives the master key from the password, so that repeated or concurrent attempts to create
+    /// a repository get the same key.
     pub fn of(password: &str) -> Key {
         let key = hmac::Key::new(hmac::HMAC_SHA512, password.as_bytes());
         Key(array(hmac::sign(&key, b"master key").as_ref()))

@@ -43,7 +43,7 @@ impl Repository {
         if expired.is_empty() && sparse.is_empty() && !self.has_stale_index {
             return Ok(false);
         }
-        // An index may list missing packs, so these make room for the rewrite.
+        // Free space for the rewrite first. This is safe because an index may list missing packs.
         if needs_space {
             self.check_sole_writer()?;
             unused
@@ -159,7 +159,8 @@ impl Repository {
         Ok(damaged)
     }
 
-    /// Replaces packs and the index. It keeps the `used` blobs, or else all that are intact.
+    /// Rewrites the packs in `old`, and the index. It keeps the `used` blobs, or all intact blobs
+    /// if `used` is `None`.
     fn rewrite(
         &mut self,
         old: &BTreeSet<Id>,

@@ -63,7 +63,7 @@ impl ServerCertVerifier for Verifier {
             .chains
             .verify_server_cert(own, intermediates, name, ocsp, now)
         {
-            // An expired certificate has another error, which the standard verifier reports first.
+            // Expiry is still checked: the standard verifier reports it first, as another error.
             Err(Error::InvalidCertificate(rustls::CertificateError::Other(_)))
                 if self.trusted.iter().any(|it| it == own) =>
             {

@@ -302,7 +302,8 @@ fn modules(path: &str) -> impl Iterator<Item = String> {
     std::iter::once(path.to_owned())
         .chain(aliased)
         .flat_map(|path| {
-            // An entry for a module that the path already selects would override more specific filters.
+            // Skip moved modules that the path already selects. An extra entry for one would
+            // override more specific filters.
             let outside = (MOVED_MODULES.iter())
                 .filter(|(old, new)| path.starts_with(old) || !new.starts_with(&path));
             let moved = outside.filter_map(|(old, new)| redirect(&path, old, new));
