@@ -87,7 +87,7 @@ pub fn is_compose(text: &str) -> bool {
     let Ok(documents) = shoal_document::parse_compose(text) else {
         return text.lines().any(|line| line.starts_with("services:"));
     };
-    // A native file that misspells `service` has none of these.
+    // These keys tell Compose from a native file that has `services` for `service`.
     let is_service = |it: &Node| {
         ["image", "build", "extends", "environment", "deploy"]
             .iter()

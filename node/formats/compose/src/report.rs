@@ -112,7 +112,7 @@ fn add(all: &mut Vec<Diagnostic>, mut new: Diagnostic) {
     if all.len() <= DIAGNOSTICS && !all.iter().any(|it| it.message == new.message) {
         all.push(new);
     } else if let Some(rest) = all.get_mut(DIAGNOSTICS).filter(|_| new.code.fails_strict()) {
-        // The last line stands for all that are omitted.
+        // The last entry represents all omitted ones, so it must fail `--strict` if one does.
         rest.code = new.code;
     }
 }

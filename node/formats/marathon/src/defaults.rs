@@ -33,7 +33,7 @@ pub fn keep_equivalent(old: &ServiceSpec, new: &mut ServiceSpec) {
         return;
     }
     if Service::stored(&new.definition).is_some() {
-        // Its rendering may omit the key that changed.
+        // `new` is native, and its Marathon rendering may omit the key that changed.
         return;
     }
     let (mut kept, given) = (stored(old), stored(new));
@@ -141,7 +141,7 @@ fn health_check(check: &mut Object) {
     each(check, "command").for_each(|command| keep_only(command, "value"));
     let protocol = check.get("protocol").and_then(Value::as_str);
     let protocol = protocol.unwrap_or("HTTP").to_owned();
-    // The delay that applies, so that a client that sends it back does not postpone the first check.
+    // Show the effective delay, so that writing it back does not postpone the first check.
     let delay = match protocol.starts_with("MESOS_") {
         true => 15.0,
         false => {

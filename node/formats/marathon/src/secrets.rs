@@ -78,7 +78,7 @@ impl Reader<'_> {
         let mut steps = path.split('/');
         let outer = self.fields.get(steps.next()?)?;
         let given = steps.try_fold(outer, Value::get)?.get("pullConfig")?;
-        // Release 0.1 accepted and ignored these.
+        // Release 0.1 accepted and ignored these empty values.
         if [json!(null), json!(false), json!({}), json!([])].contains(given) {
             return None;
         }

@@ -180,7 +180,7 @@ impl<'de> DeserializeSeed<'de> for JsonPart<'_> {
     }
 }
 
-// The decoder refuses a number or a boolean in place of a part, so those end the weighing as well.
+// A number or a boolean in place of a part stops the estimate, because the decoder refuses it too.
 impl<'de> Visitor<'de> for JsonPart<'_> {
     type Value = ();
 

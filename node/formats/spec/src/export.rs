@@ -186,12 +186,12 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
     }
     match [old, new].map(|spec| Service::stored(&spec.definition)) {
         [_, None] => keep_marathon_fields(id, old, new, &wanted),
-        // Another release may have computed the stored hash, so compare the hashes of this one.
+        // Another release may have computed the stored hash, so compile the old definition again.
         [Some(mut before), Some(after)] => {
             if [before.kill_first, after.kill_first].contains(&highest) {
                 before.kill_first = after.kill_first;
             }
-            // Under Docker's rules, only masters distinguish the values of this key.
+            // Under Docker's rules, `on_apply` affects only masters, so it replaces no instance.
             if after.image.as_ref().is_some_and(|it| it.0.docker_rules) {
                 before.restart.on_apply = after.restart.on_apply;
             }

@@ -248,7 +248,8 @@ impl Connection {
                     None
                 }
                 Call::SaslAnswered(None) | Call::Sasl(_) => {
-                    // The Java client ignores the code, and fails on the null message.
+                    // The Java client ignores the error code, and fails only because the message is
+                    // null.
                     reply::header(&mut self.outbox, xid, kv.zxid(), code::AUTH_FAILED).buffer(None);
                     self.is_closing = true;
                     break;

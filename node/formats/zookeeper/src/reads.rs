@@ -194,7 +194,7 @@ impl<'a> Reads<'a> {
             Watch::Recursive,
         ];
         for (list, (paths, watch)) in lists.iter().zip(types).enumerate() {
-            // Clients send their credentials first.
+            // Skip unreadable paths. Clients authenticate before they restore their watches.
             for path in paths.iter().filter(|it| self.caller.may_read(it)) {
                 let missed = match (watch, self.kv.node(path).map(|node| node.stat)) {
                     (Watch::Persistent | Watch::Recursive, _) => None,

@@ -89,7 +89,7 @@ pub(crate) fn write(out: &mut BytesMut, written: &Written, verdict: &Verdict) {
             frame.int(-1).bool(false).int(code).int(code);
             continue;
         }
-        // As ZooKeeper 3.8 does.
+        // Report these opcodes as ZooKeeper 3.8 does.
         let part = match *part {
             opcode::CREATE2 => opcode::CREATE,
             opcode::CREATE_CONTAINER | opcode::CREATE_TTL => opcode::CREATE2,

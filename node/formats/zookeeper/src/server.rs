@@ -309,7 +309,7 @@ impl Server {
     fn follow(&mut self, Applied { kv, changes }: &Applied) {
         self.kv = kv.clone();
         if changes.contains(&Change::Unknown) {
-            // Clients restore their watches when they reconnect.
+            // Watch events were lost. Clients restore their watches when they reconnect.
             self.close_where(|it| it.lease.is_some());
         } else if changes
             .iter()

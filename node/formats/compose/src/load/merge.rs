@@ -14,7 +14,7 @@ pub(super) fn take_tags(
 ) -> bool {
     let is_reset = node.get("!reset").is_some();
     if is_reset || node.get("!override").is_some() {
-        // No key of the specification is deeper.
+        // No key of the Compose specification is more than 8 levels deep.
         resets.extend((path.len() <= 8).then(|| path.clone()));
         node.content = node
             .take("!override")
@@ -73,7 +73,7 @@ pub(super) fn merge(base: &mut Node, new: Node, path: &[&str]) {
         }
         (Content::List(old), Content::List(elements)) if !replaces => {
             old.extend(elements);
-            // Mappings are compared once they have their defaults.
+            // Lists of mappings are deduplicated later, once they have their defaults.
             if old.iter().all(|it| it.text().is_some()) {
                 deduplicate(base, &[""]);
             }

@@ -119,7 +119,8 @@ fn members(node: &mut Node, keys: &[(&str, Shape)], parent: &str, report: &mut R
             }
             return true;
         };
-        // A null command restores the image's in an override, and an empty one is not the same as none.
+        // Keep a null command, which restores the image's command in an override file. An empty
+        // command also differs from an absent one.
         let is_command = matches!(shape, Shape::Command);
         if !member.has("") || member.text() == Some("") && !is_command && name != "content" {
             member.content = Content::Null;

@@ -85,7 +85,8 @@ pub(super) fn duration(text: &str) -> Parsed {
     }))
 }
 
-/// Generated files have the usual modes as decimal numbers, which make no sense as octal ones.
+/// Parses octal permissions. Generated files write common modes in decimal, such as 420 for 0644,
+/// so those numbers are read as decimal.
 pub(super) fn mode(text: &str) -> Parsed {
     let usual = [
         0o400, 0o440, 0o444, 0o555, 0o600, 0o640, 0o644, 0o700, 0o755, 0o777, 0o1777,

@@ -293,7 +293,7 @@ fn health(service: &mut Service<'_>) {
         service.warn(native.make("interval"), "healthcheck.interval", &why);
         native.put("interval", format!("{LONGEST_INTERVAL}s"));
     }
-    // A first check that comes too early costs a whole interval.
+    // Set a short delay: a failed first check would postpone readiness by a whole interval.
     if seconds(native.str("interval")) > 5.0 {
         native.put("delay", "5s");
     }

@@ -131,7 +131,8 @@ pub(super) fn start_conditions(
     }
 }
 
-/// Whether the service's own keys show that it is meant to keep running. One that only has dependents can be a seed.
+/// Whether the service's own keys show that it is meant to keep running. Having dependents does not
+/// show that, because it may be a one-off task that seeds a database.
 fn serves(service: &Service<'_>) -> bool {
     let written = service.written;
     ["ports", "expose"]
@@ -252,7 +253,9 @@ fn update(service: &mut Service<'_>, is_server: bool) {
     service.rename("deploy.update_config.failure_action", "update.on_failure");
 }
 
-/// A global service cannot surge, so `min_healthy` would set its pace. Changing that key would restart its instances.
+/// Translates `parallelism` to `update.batch`. A global service cannot surge, so `min_healthy`
+/// would limit its batches. It gets `update.whole_batch`, because changing `min_healthy` would
+/// restart its instances.
 fn parallelism(service: &mut Service<'_>) {
     const KEY: &str = "deploy.update_config.parallelism";
     let extension = &service.extension;

@@ -216,7 +216,7 @@ fn stale_copies(project: &Project, local: &Local, files: &dyn Files, report: &mu
         BTreeSet::from_iter(all.map(|((path, _), _)| path))
     };
     let (mut volumes, mut copies) = (paths(true), paths(false));
-    // A mount of the whole project is source code, and most single files are configuration.
+    // Ignore a mount of the whole project (source code) and most single files (configuration).
     volumes.retain(|it| !project.directory.starts_with(it));
     copies.retain(|it| {
         has_extension(&it.to_string_lossy(), DATA_EXTENSIONS)

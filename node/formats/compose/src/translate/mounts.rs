@@ -256,7 +256,8 @@ fn short_tmpfs(service: &mut Service<'_>, item: &Node) {
 }
 
 fn tmpfs(service: &mut Service<'_>, options: Node) {
-    // The native default is the small reservation, and Docker's is half of the host's memory.
+    // Default to 4 GiB. The native default is the small memory reservation, whereas Docker's is
+    // half of the host's memory.
     let size = options
         .get("size")
         .filter(|it| it.str("") != "0")

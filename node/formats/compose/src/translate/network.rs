@@ -158,7 +158,7 @@ fn port(service: &mut Service<'_>, rest: &mut Node) {
     }
     let networks = service.native.list("private_network");
     let is_internal = !networks.is_empty() && networks.iter().all(|it| it.is("internal"));
-    // Swarm's routing mesh publishes such a port too.
+    // No warning for Swarm's routing mesh, which also publishes ports of internal networks.
     if is_internal && (!service.is_stack || item.str("mode") == "host") {
         service.warn_as(Code::InternalPortPublished, &item, "ports", "published although all networks of the service are internal, unlike in Docker; remove `ports` to keep the service private");
     }

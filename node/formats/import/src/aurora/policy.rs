@@ -57,7 +57,7 @@ pub(super) fn convert<'a>(job: &Field<'a>, kind: Kind, ports: &mut Ports<'a>) ->
         Kind::Service => json!({ "update": update }),
         Kind::AdHoc => json!({
             "oneshot": true,
-            // Aurora's count never expires, so the period is a year, which is the limit.
+            // Aurora's failure count never expires, so use the longest allowed period, a year.
             "restart": attempts.map(|it| json!({ "max_failures": it, "per_index": true, "within": "365d" })),
             // A rollback after one failure would stop the other instances.
             "update": { "auto_rollback": false },
@@ -175,7 +175,7 @@ fn health<'a>(config: &Field<'a>, ports: &mut Ports<'a>) -> Value {
     );
     refuse_zero(&interval);
     refuse_zero(&config.get("timeout_secs"));
-    // The difference shows only if a second check falls into the period.
+    // The behaviour differs from Aurora's only if the grace period covers a second check.
     if grace.number().unwrap_or(15.0) > interval.number().unwrap_or(10.0) {
         grace.warn("`health.grace` ends at the first success; raise `health.failures` to tolerate a later failure");
     }

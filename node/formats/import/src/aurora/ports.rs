@@ -157,7 +157,7 @@ impl<'a> Ports<'a> {
                     variable(name)
                 ));
             }
-            // A member's `serviceEndpoint` is its port `http`, or else the first by name.
+            // A serverset member's `serviceEndpoint` is its port `http`, or else its first by name.
             let displaces = primary.is_some_and(|it| (name != "http", name) < (it != "http", it));
             if announce.is_set() && displaces {
                 announce.warn(&format!("not converted: the serverset omits the port `{name}`, which would replace the primary port"));

@@ -108,7 +108,7 @@ pub(super) fn convert<'a>(
     );
     let grace = wait.max(STOP_WAIT);
     let user = role.filter(|_| !all.is_empty());
-    // A single process can write the profile for its own next run.
+    // Even a single process needs the profile, because it can write one for its next run.
     let profile = (!all.is_empty()).then_some("$MESOS_SANDBOX/.thermos_profile");
     let env = json!({ "BASH_ENV": profile, "USER": user, "LOGNAME": user });
     let is_sequence = all

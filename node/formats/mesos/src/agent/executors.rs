@@ -47,7 +47,7 @@ pub(super) fn executors<'a>(runs: impl Iterator<Item = &'a Run<'a>>) -> Vec<Exec
         let host = run.host().and_then(|container| places.get(&container));
         match host.and_then(|at| found.get_mut(*at)) {
             Some(executor) => executor.tasks.push(run),
-            // The agent has already forgotten its executor.
+            // The agent has already forgotten this task's executor, so list the task alone.
             None => found.push(Executor {
                 own: run,
                 tasks: vec![run],

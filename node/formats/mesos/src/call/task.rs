@@ -167,7 +167,7 @@ fn demands(task: &v1::TaskInfo, limits: ResourceLimits) -> Result<Vec<Demand>, S
         found.push(Demand::ResourceLimits(limits));
     }
     if task.executor.is_some() {
-        // The executor implements everything else.
+        // The task's custom executor implements its other settings, such as checks.
         return Ok(found);
     }
     if let Some(info) = &task.health_check {

@@ -153,7 +153,7 @@ fn pod(
                 .map(|it| checks.health(source, &health, it)),
         );
         own.check = (one.check.as_ref()).map(|it| checks.check(source, &check, it));
-        // The service's `labels` are those of the pod, so the main container's own stay behind.
+        // The main container's own labels are not exported: the service's `labels` are the pod's.
         if *one.name != *main {
             own.labels = source.labels(at);
         }

@@ -21,7 +21,8 @@ use crate::model::{Constraint, Job, Service, Sites, is_site_name};
 pub(super) const KEY: &str = "sites";
 const START: &str = "${site.";
 const OWN_NAME: &str = "${site.name}";
-/// They stand for the sites that a definition does not name. No prefix of a token covers both.
+/// Sample names that stand for the sites that a definition does not name. There are two, so that no
+/// token's prefix covers both.
 const PLACEHOLDERS: [&str; 2] = ["any-site", "other-site"];
 /// Keys that select privileges. A site that appears later must not choose them through its name.
 const PRIVILEGED: [&str; 5] = ["user", "role", "resource_roles", "seccomp", "network"];
@@ -229,7 +230,8 @@ impl<'a> Source<'a> {
         ))
     }
 
-    /// The placeholders are left out if the defaults lack a variable, because no unnamed site can then be deployed.
+    /// The sites for which the definition is checked. The placeholders are left out if the defaults
+    /// lack a variable, because no unnamed site can then be deployed.
     fn sample_sites<'s>(&self, sites: &'s Sites) -> BTreeSet<&'s str> {
         let (patterns, exact): (Vec<_>, Vec<_>) =
             sites.patterns.0.iter().partition(|it| it.contains('*'));

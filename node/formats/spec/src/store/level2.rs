@@ -65,7 +65,7 @@ fn sort(demands: &mut Vec<Demand>) {
         if let Demand::Secrets(secrets) = demand {
             demands.extend(secrets.into_iter().map(|it| Demand::Secrets(vec![it])));
         } else if !matches!(demand, Demand::Kept(_)) {
-            // Marathon's reader accepts `cache` in an app, and ignores it.
+            // `Kept` is skipped, because Marathon's reader ignores `cache` in an app.
             demands.push(demand);
         }
     }

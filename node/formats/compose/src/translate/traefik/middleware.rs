@@ -207,7 +207,8 @@ fn basic_auth(options: &mut Options<'_>, secret: &str) -> Result<(Effect, String
         ));
     }
     let label = options.need("basicauth.users")?;
-    // No hash has two dollar signs in a row. They remain if the value comes from a variable or a `label_file`.
+    // Unescape `$$`, which no hash contains. Interpolation leaves it in a value that comes from a
+    // variable or a `label_file`.
     let users = Vec::from_iter(label.list().map(|it| it.replace("$$", "$")));
     let is_user = |line: &String| {
         let (_, hash) = line.split_once(':').unwrap_or_default();

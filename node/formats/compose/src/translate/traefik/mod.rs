@@ -35,7 +35,7 @@ struct Router<'a> {
     is_secure: bool,
     /// Its host names, each with some of its paths.
     terms: Vec<(String, Option<Paths>)>,
-    /// Or why its host names are closed.
+    /// What the router does, or why its host names must answer 503.
     action: Result<Action<'a>, String>,
 }
 
@@ -104,7 +104,8 @@ fn add_port(
             }),
             None,
         ) => {
-            // An image may be unavailable only for now, which must not close a route that works.
+            // Refuse the project. Closing the route would break it if the image is only briefly
+            // unavailable.
             if target.1.is_none() {
                 router.rule.refuse(report, "the service's port is unknown; set the label `traefik.http.services.NAME.loadbalancer.server.port`");
             }
@@ -178,7 +179,7 @@ fn read_routers<'a>(
             rule.refuse(report, "the router needs a valid `rule`, such as Host(`example.org`)");
             return None;
         };
-        // A chain of middlewares and a product of alternatives both multiply their labels.
+        // Each alternative of the rule repeats its text, so charge the memory for all of them.
         report.charge(rule.value.position, terms.len() * rule.text().len())?;
         let terms = terms.into_iter().map(|it| Some((it.host?, it.paths)));
         let Some(terms) = terms.collect::<Option<Vec<_>>>() else {

@@ -165,7 +165,7 @@ impl<'a> Middlewares<'a> {
                 .take(NAMED_PROTECTIONS)
                 .map(Protection::describe),
         );
-        // Any key may replace an unknown middleware, so they are named only if nothing else is missing.
+        // Suggest the keys of known protections. Unknown middlewares have no single key.
         let known = missing.iter().filter_map(|it| match it.keys() {
             [key] => Some(format!("`{key}`")),
             _ => None,
