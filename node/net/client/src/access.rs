@@ -120,7 +120,7 @@ impl Active {
         if let Some(discovery) = Discovery::read(response.headers())
             && !self.is_refreshed.swap(true, Ordering::Relaxed)
         {
-            // The command does not depend on the file, and the next one tries again.
+            // A failed save is ignored: this command does not need it, and the next one retries.
             discovery.save(&self.located.path, &self.context, master);
         }
     }
@@ -175,7 +175,7 @@ impl Access {
                     return Ok((response, advice));
                 }
                 Err(failed) if !failed.is_untrusted => return Err(failed),
-                // The first verdict about a node of the cluster says more than that of an unrelated CA.
+                // Keep an earlier verdict about a node of the cluster, which is more informative.
                 Err(_)
                     if matches!(
                         failure,

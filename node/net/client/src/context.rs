@@ -79,7 +79,7 @@ impl Context {
     /// What is wrong. The message never quotes the token.
     pub fn parse(text: &str) -> Result<Context, String> {
         let mut context: Context = toml::from_str(text).map_err(|error| {
-            // The error's own text shows the line, and its message can quote a value.
+            // Redact the error, because its source line and its quoted values may hold the token.
             let message = error.message().split('"').step_by(2);
             let message = message.collect::<Vec<_>>().join("…");
             match error.span().filter(|span| *span != (0..0)) {

@@ -108,7 +108,8 @@ pub struct Snapshot {
     pub frozen_ms: u64,
     /// The highest rank among the generations of its volumes.
     pub generation: Rank,
-    /// The origin of each volume in `paths`, or 0 for a home. Empty if unknown.
+    /// For each volume in `paths`, the number that distinguishes a named volume from others that
+    /// have had its name, or 0 for a sized volume. Empty if unknown.
     pub origins: Vec<u64>,
     /// Rises within a series, with gaps. 0 if unknown.
     pub serial: u64,

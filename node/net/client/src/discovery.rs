@@ -47,7 +47,7 @@ impl Discovery {
     /// Adds it to the headers of a response.
     pub fn write(&self, headers: &mut HeaderMap) {
         let masters = self.masters.iter().map(|it| (MASTER_HEADER, it.clone()));
-        // The newest CAs, should rotations have piled up. A client accepts a limited number of headers.
+        // Send only the newest CAs, because a client accepts a limited number of headers.
         let newest = &self.cas[self.cas.len().saturating_sub(DISCOVERED_MASTERS)..];
         let cas = newest.iter().map(|it| (CA_HEADER, STANDARD.encode(it)));
         for (name, value) in masters.chain(cas) {

@@ -62,7 +62,7 @@ pub const COPY_STALL: Duration = Duration::from_secs(30);
 pub const IMAGE_INSPECTION: Duration = Duration::from_secs(10);
 /// Entries of a local directory whose edits reach its volume. More: `shoal apply` warns, and sends no edit.
 pub const SYNC_ENTRIES: usize = 30_000;
-/// Bytes in the paths of those entries. More: the same.
+/// Bytes in the paths of those entries. More: `shoal apply` warns, and sends no edit.
 pub const SYNC_PATH_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes in their contents. More: the largest files are skipped with a warning.
 pub const SYNC_BYTES: u64 = 1024 * 1024 * 1024;

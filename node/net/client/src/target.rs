@@ -124,7 +124,7 @@ impl Target {
             .map(client::endpoints)
             .transpose()?;
         let is_plain = |all: &Vec<Endpoint>| all.iter().all(|it| it.scheme != Scheme::Https);
-        // A default context has no part in a plain connection, even if it is damaged.
+        // A plain connection does not load the default context, so a damaged one cannot fail it.
         let located = match self.context.is_none() && given.as_ref().is_some_and(is_plain) {
             true => None,
             false => self.located()?,

@@ -118,7 +118,7 @@ pub async fn read_text(
     if std::ptr::eq(&*text, &*sent) {
         return Ok(sent);
     }
-    // The first check could not count the values of UTF-16.
+    // Check again, because the first check cannot count JSON values in UTF-16.
     bounds.check(&text)?;
     let bytes = Bytes::from(text.into_owned());
     Ok(Bytes::from_owner(Roomy { bytes, _room: sent }))

@@ -88,7 +88,7 @@ impl Bounds {
 
 fn starts_with_reserved_key(members: &[u8]) -> bool {
     let members = members.trim_ascii_start();
-    // An escape takes six bytes per character.
+    // The key can be written with `\uXXXX` escapes, which take six bytes per character.
     let start = &members[..members.len().min(6 * RAW_VALUE_KEY.len() + 2)];
     let mut keys = serde_json::Deserializer::from_slice(start).into_iter::<String>();
     matches!(start, [b'"', b'$' | b'\\', ..])

@@ -50,7 +50,7 @@ pub fn admit(
         }
     }
     match bundle.is_evicted(peer.node) {
-        // This is how a node that was offline learns of its eviction. The service sends it nothing else.
+        // Admit an evicted node here, so that it learns of its eviction. It receives nothing else.
         true if proof == Proof::KnownKey => peer.is_verified = false,
         true => return Err(HandshakeError::Evicted(peer.node)),
         false => {}

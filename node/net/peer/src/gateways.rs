@@ -83,7 +83,8 @@ impl Gateways {
     fn hops(&self, to: &HostPort, purpose: Purpose, preferred: Option<&HostPort>) -> Vec<HostPort> {
         let path = self.lock().get(&to.to_string()).cloned();
         let is_down = matches!(path, Some(Path::Refused(at)) if at.elapsed() < limits::RELAY_PAUSE);
-        // A master that asks for a tunnel is alive.
+        // Despite a recent refusal, try the gateways for a tunnel: its master has just asked for
+        // it.
         if is_down && purpose != Purpose::Tunnel {
             return vec![to.clone()];
         }
@@ -125,7 +126,8 @@ impl Gateways {
                     match ended.expect("a dial does not panic") {
                         (_, Ok(opened)) => return Ok(opened),
                         (hop, Err(error)) if hop == *to => direct_error = Some(error),
-                        // A gateway that restarts returns long before a dropped attempt times out.
+                        // Retry the gateway, which may restart long before the direct attempt times
+                        // out.
                         (hop, Err(error)) if is_unreachable(&error) => {
                             waiting.extend(direct_error.is_none().then_some(hop));
                         }

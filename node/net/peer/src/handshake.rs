@@ -264,7 +264,8 @@ async fn first_frame(transport: &mut Transport) -> Result<Bytes, ReadError> {
     frame.ok_or_else(|| ReadError::Broken(io::ErrorKind::UnexpectedEof.into()))
 }
 
-/// Records a refused connection. The node in the certificate is the object, because it may not be authentic.
+/// Records a refused connection. The node in the certificate is logged as the object rather than
+/// the principal, because it is not authenticated.
 fn audit_refusal(from: SocketAddr, why: &str, presented: Presented<'_>) {
     let certificate = presented.and_then(|chain| CertificateInfo::parse(chain.first()?).ok());
     let node = certificate.map(|info| info.identity.node.to_string());

@@ -130,7 +130,8 @@ pub async fn accept(acceptor: &TlsAcceptor, stream: TcpStream) -> io::Result<Soc
     Ok(Socket::Tls(Box::new(stream.into())))
 }
 
-/// Every read bypasses a buffer of one byte. Connections between masters get a real one once their purpose is known.
+/// Wraps a stream in a one-byte buffer, which every read bypasses. Connections between masters get
+/// a real buffer once their purpose is known.
 fn unbuffered(stream: TcpStream) -> BufReader<TcpStream> {
     BufReader::with_capacity(1, stream)
 }

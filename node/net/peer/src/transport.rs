@@ -192,7 +192,7 @@ impl Transport {
 pub(crate) fn relax_timeouts(tcp: &TcpStream, purpose: Purpose) -> io::Result<()> {
     let unread = u32::try_from(REMOTE_SILENCE.as_millis()).unwrap_or(u32::MAX);
     rustix::net::sockopt::set_tcp_user_timeout(tcp, unread)?;
-    // These have heartbeats of their own, or carry nothing urgent.
+    // These purposes have their own heartbeats, or carry nothing urgent.
     if matches!(
         purpose,
         Purpose::Session
