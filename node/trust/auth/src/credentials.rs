@@ -278,7 +278,7 @@ impl Credentials {
     }
 
     fn guesses(&self) -> MutexGuard<'_, Guesses> {
-        // Nothing can panic while it is held.
+        // No code can panic while it holds this lock.
         self.guesses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

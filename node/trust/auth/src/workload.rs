@@ -94,7 +94,7 @@ impl<'a> Workload<'a> {
             return Some(Privilege::Host(HOST_IPC.to_owned()));
         }
         let mut groups = settings.groups.iter().filter(|_| !settings.non_root);
-        // The image can resolve a name to any id.
+        // A group name counts as a system group, because the image can map it to any id.
         let group = groups.find(|it| !it.parse().is_ok_and(|id: u32| id >= FIRST_USER_GROUP));
         let user = of_user(self.user).or_else(|| Some(format!("the system group '{}'", group?)))?;
         let has_image =

@@ -219,7 +219,7 @@ fn params(name: &str, now: Timestamp, lifetime: Duration) -> Result<CertificateP
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params.serial_number = Some(serial_number());
-    // No client sees it as not yet valid, even if the clock of the issuing master is far ahead.
+    // Valid from 1970, so that clients accept it even if the issuing master's clock is far ahead.
     params.not_before = OffsetDateTime::UNIX_EPOCH;
     params.not_after = now + lifetime;
     params.use_authority_key_identifier_extension = true;

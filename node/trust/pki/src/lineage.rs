@@ -29,7 +29,8 @@ pub fn domain_of(ca: &[u8]) -> Option<String> {
     Some(domain.to_owned())
 }
 
-/// Whether `ca` is a CA certificate from `issuer`. Without the first condition, a node could act as a CA.
+/// Whether `ca` is a CA certificate that `issuer` has signed. Without the `is_ca` check, a node
+/// could act as a CA.
 fn has_signed(issuer: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> bool {
     ca.is_ca()
         && ca.issuer().as_raw() == issuer.subject().as_raw()

@@ -157,7 +157,7 @@ fn clean(text: &str, limit: usize) -> String {
         }
     }
     if start.len() < text.len() {
-        // Its end may be the beginning of a token.
+        // The input was cut, so its last word may be an unrecognized part of a token.
         cleaned.truncate(
             cleaned.floor_char_boundary(cleaned.len().saturating_sub(SECRET_BYTES_LEAST)),
         );

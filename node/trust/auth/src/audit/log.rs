@@ -187,7 +187,8 @@ impl Log {
             if sync_at.take_if(|at| *at <= now).is_some() {
                 lock(&self.files).sync();
             } else {
-                // A reader may have written the entries that woke this thread.
+                // Schedule a sync even if nothing was queued: a reader may have written the
+                // entries.
                 sync_at.get_or_insert(now + limits::SYNC);
             }
         }
