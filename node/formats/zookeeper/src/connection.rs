@@ -132,7 +132,8 @@ impl Connection {
         may_send
     }
 
-    /// Whether to ask the leader for a renewal now. Events renew only the session of a client that still pings.
+    /// Whether to ask the leader to renew the session now. A watch event in the outbox also triggers a renewal, but
+    /// only if the client has sent a request within half of the timeout. A dead client's session therefore expires.
     pub fn wants_renewal(&self, now: Instant) -> bool {
         let Some(lease) = self.lease else {
             return false;

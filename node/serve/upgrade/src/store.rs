@@ -23,7 +23,7 @@ const STATE: &str = "state";
 const START: &str = "start";
 /// A link to the node's binary, for operators and their scripts.
 const LINK: &str = "shoal";
-/// Binaries that no order has named yet.
+/// The subdirectory for uploaded or downloaded binaries that `Store::install` has not stored yet.
 const INCOMING: &str = "incoming";
 /// Source: RFC 8878, section 3.1.1.
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
@@ -97,7 +97,8 @@ impl Store {
         self.successor_in(&self.load())
     }
 
-    /// The same for a command of any user. Only root and that user may be able to change the binary.
+    /// Like `Store::successor`, for a CLI command that any user may run. Returns `None` if a user other than root or
+    /// the current user can modify the binary or the state file.
     pub fn command_successor(&self) -> Option<PathBuf> {
         let store = Store(fs::canonicalize(&self.0).ok()?);
         // A stored binary never executes another one, so that a node can ask it for its version.
@@ -144,7 +145,7 @@ impl Store {
             local.report.package_version = local.report.running.version.clone();
             local.previous = None;
         }
-        // The keys may have changed.
+        // Verify a refused binary again after a restart, because the configured signing keys may have changed.
         local.report.refusal = None;
         if local != stored {
             self.save(&local)?;

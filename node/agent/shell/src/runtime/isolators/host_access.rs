@@ -158,7 +158,8 @@ impl Isolation {
                 effective: None,
             };
         }
-        // A wider bounding set would enable the image's file capabilities, and any token may drop a capability.
+        // For a user other than root, the bounding set does not start from Docker's defaults, because that would enable
+        // the image's file capabilities. A token needs no permission to drop a capability, so a drop must grant none.
         Capabilities {
             bounding: apply(bounding.or(effective).unwrap_or(0)),
             effective: Some(apply(effective.unwrap_or(0))),

@@ -276,7 +276,7 @@ impl<'a> Inspections<'a> {
     }
 }
 
-/// Whether an agent is connected, and knows the order.
+/// Whether an agent is connected, and its release supports `Order::InspectImage`.
 pub(super) fn can_inspect(state: &State, agent: AgentId) -> bool {
     state
         .offers

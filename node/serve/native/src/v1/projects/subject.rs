@@ -191,7 +191,8 @@ fn candidates(
 ) -> Vec<Candidate> {
     let (allows, services) = (agent_filter(&spec.task.constraints), &state.services);
     let mut needs = Needs::service(spec);
-    // Old agents count too: they decide the rules.
+    // Agents of older releases are candidates too. If the service needs one, `Rules::of` keeps the Compose rules of
+    // release 0.3.0 instead of Docker's.
     (needs.level, needs.host_pid) = (FormatLevel::FIRST, false);
     let filter = Filter::new(needs, &state.fleet(), []);
     let many = many.map(|it| (it, it.sites()));

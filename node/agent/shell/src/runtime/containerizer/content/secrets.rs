@@ -107,7 +107,8 @@ impl AgentContext {
         Ok((Cow::Owned(with), variables))
     }
 
-    /// Fails unless `secrets_dir` has a secret that the cluster lacks.
+    /// Fails unless `secrets_dir` has a file for `secret`. It does not look up cluster secrets, because the leader
+    /// omits those from the prerequisites that it sends.
     pub(crate) fn require_secret_file(&self, secret: &Secret) -> Result<(), String> {
         let why = match Name::of(secret).filter(|_| self.secrets.is_some()) {
             _ if self.isolation.is_local(secret) => return Ok(()),
