@@ -478,5 +478,16 @@ fn the_gateway_relays_an_http_scheduler_of_its_user() {
         let listed = cluster.run(&["frameworks"]);
         check(!listed.contains(id), || listed.clone())
     });
+
+    // Without a master, the gateway holds a subscription before it refuses it. pymesos would retry without a pause.
+    let lonely = format!("{}:5058", cluster.address(FIRST));
+    let mut command = cluster.command(&["mesos-gateway", "--listen", &lonely]);
+    command.args(["--context", &context, "--addr", "127.0.0.1:1"]);
+    cluster.spawn("gateway-5058", command);
+    post_call(&lonely, "Origin: http://example.com\r\n", &subscribe);
+    let start = std::time::Instant::now();
+    let (head, _) = post_call(&lonely, "", &subscribe);
+    assert_eq!(&head[9..12], "503", "{head}");
+    assert!(start.elapsed() >= seconds(2));
     cluster.end();
 }

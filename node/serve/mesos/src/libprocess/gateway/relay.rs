@@ -38,6 +38,21 @@ pub(super) async fn answer(
     from: SocketAddr,
     request: Request<Incoming>,
 ) -> Reply {
+    let subscribes = request.method() == Method::POST && !request.headers().contains_key(STREAM_ID);
+    let reply = relay(callers, masters, from, request).await;
+    // pymesos repeats a failed subscription at once, which would occupy a CPU and flood the log.
+    if subscribes && reply.status() == StatusCode::SERVICE_UNAVAILABLE {
+        tokio::time::sleep(limits::GATEWAY_LONGEST_PAUSE).await;
+    }
+    reply
+}
+
+async fn relay(
+    callers: &Callers,
+    masters: &Masters,
+    from: SocketAddr,
+    request: Request<Incoming>,
+) -> Reply {
     let relayed = match admit(callers, from, request).await {
         Ok(relayed) => relayed,
         Err((status, why)) => {
