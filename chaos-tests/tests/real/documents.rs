@@ -507,7 +507,10 @@ fn prepare(folder: &Path, port: u16) {
     fs::create_dir(&bin).expect("a folder can be made");
     let script = format!(
         "#!/bin/sh\n\
-         [ -n \"$SHOAL_CONTEXT\" ] || export SHOAL_ADDR=\"${{SHOAL_ADDR:-127.0.0.1:{port}}}\"\n\
+         case \"$*\" in\n\
+           *--context\\ *) ;;\n\
+           *) [ -n \"$SHOAL_CONTEXT\" ] || export SHOAL_ADDR=\"${{SHOAL_ADDR:-127.0.0.1:{port}}}\" ;;\n\
+         esac\n\
          case \"$*\" in\n\
            *--http*) ;;\n\
            dev*) shift; set -- dev --http 127.0.0.1:{port} \"$@\" ;;\n\
