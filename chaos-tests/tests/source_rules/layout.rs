@@ -124,7 +124,15 @@ const GROUPS: &str = "scheduler membership dashboards node/base node/formats nod
 const LAYERED: &[&str] = &["agent", "keeper", "master", "membership", "offers"];
 
 /// Test crates. They may depend on anything, and no product crate may depend on them.
-const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fixture", "fuzz", "sim", "testkit"];
+const TEST_CRATES: &[&str] = &[
+    "chaos-tests",
+    "compat",
+    "features",
+    "fixture",
+    "fuzz",
+    "sim",
+    "testkit",
+];
 
 fn short(name: &str) -> &str {
     name.strip_prefix("shoal-").unwrap_or(name)

@@ -542,33 +542,49 @@ fn only_the_simulator_injects_bugs() {
     none("only the simulator injects bugs", planted);
 }
 
-/// The names of all crates in the tree of a crate, as it is built by itself.
-fn tree(name: &str) -> BTreeSet<String> {
+/// The output of `cargo tree`, with one package on each line.
+fn cargo_tree(arguments: &[&str]) -> String {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_string());
     let output = Command::new(cargo)
         .current_dir(root())
-        .args([
-            "tree",
-            "--offline",
-            "--locked",
-            "--edges",
-            "normal",
-            "--prefix",
-            "none",
-        ])
-        .args(["--package", name])
+        .args(["tree", "--offline", "--locked", "--prefix", "none"])
+        .args(arguments)
         .output()
         .expect("cargo runs");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
-        "cargo tree of {name} fails: {error}"
+        "cargo tree {arguments:?} fails: {error}"
     );
-    let text = String::from_utf8_lossy(&output.stdout);
-    text.lines()
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// The names of all crates in the tree of a crate, as it is built by itself.
+fn tree(name: &str) -> BTreeSet<String> {
+    cargo_tree(&["--edges", "normal", "--package", name])
+        .lines()
         .filter_map(|line| line.split(' ').next())
         .map(str::to_string)
         .collect()
+}
+
+#[test]
+fn the_features_crate_selects_the_features_of_the_workspace() {
+    let features = |selection: &str| -> BTreeSet<String> {
+        cargo_tree(&["--format", "{p} with [{f}]", selection])
+            .lines()
+            .map(|line| line.trim_end_matches(" (*)").to_string())
+            .collect()
+    };
+    let selected = features("--package=shoal-features");
+    assert!(selected.len() > 300, "the dependencies are found");
+    none(
+        "chaos-tests/features/Cargo.toml enables every feature that another crate enables",
+        selected
+            .difference(&features("--workspace"))
+            .cloned()
+            .collect(),
+    );
 }
 
 #[test]
