@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::{AgentId, InstanceId, Instant};
-use shoal_builtin::services::transfers;
+use shoal_builtin::services::{Move, transfers};
 
 use super::scans::Deadlines;
 use crate::ledger::drains::progress::{
@@ -24,6 +24,8 @@ pub(crate) struct DrainSupervisor {
     blocked: BTreeMap<InstanceId, Instant>,
     /// Since when the replacement in each move has waited for its target.
     unplaced: BTreeMap<InstanceId, Instant>,
+    /// Since when each service with moves has had an instance for which no agent has room.
+    crowded: BTreeMap<u64, Instant>,
     /// Since when each service has had this number of moves left.
     moves_left: BTreeMap<(u64, usize), Instant>,
 }
@@ -117,14 +119,18 @@ impl DrainSupervisor {
             )
         });
         track(&mut self.unplaced, unplaced, now);
+        let crowded = left.keys().filter(|it| awaits_room(state, **it, now));
+        track(&mut self.crowded, crowded.copied(), now);
         let reasons = moves.iter().filter_map(|one| {
             let service = one.instance.service;
             let unplaced = self.unplaced.get(&one.instance);
             let offers = &state.offers;
             let is_stalled = self.moves_left[&(service, left[&service])] + MOVE_STALL <= now;
             let reason = if state.services.serving_replacement(one.instance).is_some() {
-                // The wait is bounded, because the instance may hold what another index needs to start.
-                is_stalled.then_some("its service did not regain its minimum healthy in time")?
+                // The service's minimum needs both instances. One stops only to make room for an index without a task.
+                let since = self.crowded.get(&service)?;
+                (is_stalled && *since + PLACEMENT_PATIENCE <= now && frees_room(state, one))
+                    .then_some("another instance of its service needs the room")?
             } else if offers.agent(one.to).is_none() || offers.orders(one.to).is_some() {
                 "the target agent is no longer schedulable"
             } else if unplaced.is_some_and(|since| *since + PLACEMENT_PATIENCE <= now) {
@@ -154,6 +160,20 @@ impl DrainSupervisor {
             replica.decide(LedgerCommand::Drains(command), Decision::Other);
         }
     }
+}
+
+/// Whether an instance of the service is pending, and no backoff delays it.
+fn awaits_room(state: &State, service: u64, now: Instant) -> bool {
+    let mut instances = state.services.instances_of(service);
+    (state.services.numbered(service)).is_some_and(|row| row.delay.until <= now)
+        && instances.any(|(_, row)| row.placed().is_none())
+}
+
+/// Whether both agents of a move accept new tasks. Cancelling the move may stop the instance on either.
+fn frees_room(state: &State, one: &Move) -> bool {
+    let source = (state.services.instance(one.instance)).and_then(|row| row.placed());
+    let accepts = |agent| state.offers.orders(agent).is_none();
+    accepts(one.to) && source.is_some_and(|it| accepts(it.agent))
 }
 
 /// Whether an instance of the service is starting on a schedulable agent, so that waiting adds healthy instances.

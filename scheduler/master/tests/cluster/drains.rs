@@ -338,35 +338,40 @@ fn undrain_works_while_migrating_and_while_stopping() {
     assert!(fleet.state().drains.get(agent).is_none());
 }
 
-/// Drains one of two agents, while the replacement of the instance on the other does not start.
-fn with_migration_held_by_minimum() -> Fleet {
-    let mut fleet = Fleet::new(&["a", "b"]);
-    fleet.deploy("/web", web(2));
-    assert_eq!(fleet.healthy(), [1, 1]);
-    let other = fleet.state().services.instances_of(fleet.web());
-    let other = other.filter(|(_, row)| row.placed().unwrap().agent == fleet.agents[1].0);
-    let instances = other.map(|(id, _)| id).collect();
-    fleet.tasks_start = false;
-    let scale = Scale::Keep;
+fn kill_instances_on(fleet: &mut Fleet, at: usize) {
+    let all = fleet.state().services.instances_of(fleet.web());
+    let there = all.filter(|(_, row)| row.placed().unwrap().agent == fleet.agents[at].0);
+    let (instances, scale) = (there.map(|(id, _)| id).collect(), Scale::Keep);
     fleet.ask(Request::ChangeServices(ServicesCommand::Kill {
         instances,
         scale,
     }));
     fleet.run(3);
+}
+
+/// Drains the first of two agents, while the replacement of the instance on the second does not start. The agents of
+/// `spare` join before the drain.
+fn with_migration_held_by_minimum(spec: ServiceSpec, spare: &[&str]) -> Fleet {
+    let mut fleet = Fleet::new(&["a", "b"]);
+    fleet.deploy("/web", spec);
+    assert_eq!(fleet.healthy(), [1, 1]);
+    fleet.tasks_start = false;
+    kill_instances_on(&mut fleet, 1);
+    spare.iter().for_each(|rack| fleet.join(rack));
     let tasks = fleet.state().offers.tasks();
     let tasks = tasks.filter(|task| task.row.state_seen() == TaskState::Staging);
     fleet.hanging = tasks.last().map(|task| task.key.clone());
     fleet.tasks_start = true;
     fleet.drain(0, 600, false);
     fleet.run(5);
-    assert_eq!(fleet.healthy(), [1, 1]);
+    assert_eq!(fleet.healthy().iter().sum::<usize>(), 2);
     fleet.fewest = usize::MAX;
     fleet
 }
 
 #[test]
 fn undrain_keeps_an_instance_that_the_minimum_needs() {
-    let mut fleet = with_migration_held_by_minimum();
+    let mut fleet = with_migration_held_by_minimum(web(2), &[]);
     fleet.undrain(0);
     let agent = fleet.agents[1].0;
     fleet.ask(Request::OrderAgent(AgentOrder::Deactivate { agent }));
@@ -379,12 +384,31 @@ fn undrain_keeps_an_instance_that_the_minimum_needs() {
 }
 
 #[test]
-fn a_move_that_waits_for_the_minimum_is_given_up() {
-    let mut fleet = with_migration_held_by_minimum();
+fn a_move_waits_for_the_minimum_without_a_deadline() {
+    let mut fleet = with_migration_held_by_minimum(web(2), &[]);
     fleet.undrain(0);
-    fleet.run(shoal_master::limits::MOVE_STALL.as_secs() + 5);
-    assert_eq!(fleet.healthy(), [1, 0]);
+    fleet.run(shoal_master::limits::MOVE_STALL.as_secs() + 30);
+    assert_eq!((fleet.healthy(), fleet.fewest), (vec![1, 1], 2));
+    fleet.hanging = None;
+    fleet.run(5);
+    assert_eq!((fleet.healthy(), fleet.fewest), (vec![0, 2], 2));
     assert_eq!(fleet.state().services.instances.moves().count(), 0);
+}
+
+#[test]
+fn a_move_is_given_up_for_an_index_that_needs_its_place() {
+    let spec = constrained(2, "rack", Rule::Unique);
+    let mut fleet = with_migration_held_by_minimum(spec, &["c"]);
+    fleet.undrain(0);
+    let agent = fleet.agents[1].0;
+    fleet.ask(Request::OrderAgent(AgentOrder::Deactivate { agent }));
+    (fleet.hanging, fleet.tasks_start) = (None, false);
+    kill_instances_on(&mut fleet, 1);
+    fleet.tasks_start = true;
+    assert_eq!(fleet.state().services.instances_of(fleet.web()).count(), 3);
+    fleet.run(shoal_master::limits::MOVE_STALL.as_secs() + 10);
+    assert_eq!(fleet.healthy(), [1, 0, 1]);
+    assert_eq!(fleet.state().services.instances_of(fleet.web()).count(), 2);
 }
 
 #[test]
