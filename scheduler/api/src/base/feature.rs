@@ -186,6 +186,8 @@ pub enum Feature {
     Reboots,
     /// The sets and the revisions of `shoal apply`.
     ApplySets,
+    /// Of two instances of one index, one that has no process stops first.
+    ProcessAwareReturns,
 }
 
 impl Feature {

@@ -285,6 +285,11 @@ impl Placed {
         self.state == TaskState::Running && self.fate == Fate::Stays && healthy && self.ready
     }
 
+    /// Whether it is reachable and not stopping.
+    pub(super) fn is_live(&self) -> bool {
+        self.fate == Fate::Stays && self.lost.is_none()
+    }
+
     /// Whether it has been serving for at least `watch`.
     pub(super) fn has_served(&self, watch: Duration, now: Instant) -> bool {
         self.steady.is_some_and(|since| since + watch <= now)

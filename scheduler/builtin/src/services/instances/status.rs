@@ -185,7 +185,11 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) -> bool {
         // The task stays RUNNING because its agent may restart it after the boot. The instance must leave the routes.
-        let state = match seen.state == TaskState::Running && seen.is_interruption(now) {
+        // Likewise, a duplicate whose process has failed must not count as serving, or the other instance would stop.
+        let is_process_aware = now.level.supports(Feature::ProcessAwareReturns);
+        let has_no_process = seen.is_interruption(now)
+            || (is_process_aware && seen.reports_failed_process(now) && self.has_duplicate(id));
+        let state = match seen.state == TaskState::Running && has_no_process {
             true => TaskState::Killing,
             false => seen.state,
         };
@@ -201,8 +205,11 @@ impl Services {
                 false
             }
             Some(row) if (row.placed()).is_some_and(|it| seen.follows_interruption(it, now)) => {
-                // It has no process, so even a replacement that is still starting is ahead of it.
-                self.stop_if_replaced(id, |it| it.fate == Fate::Stays && it.lost.is_none(), out);
+                // It has no process, so even a replacement that is still starting is ahead of it. A later update in
+                // this entry may report a restart, so the newer rule leaves the choice to reconciliation.
+                if !is_process_aware {
+                    self.stop_if_replaced(id, Placed::is_live, out);
+                }
                 true
             }
             Some(row) if row.placed().is_some_and(Placed::is_pod) => {
@@ -562,11 +569,25 @@ mod tests {
     }
 
     #[test]
-    fn a_starting_replacement_outlasts_an_instance_that_returns_from_a_reboot() {
-        for (level, reason, keeps_replacement) in [
-            (4, Some(Reason::AgentRestarted), true),
-            (3, Some(Reason::AgentRestarted), false),
-            (4, None, false),
+    fn a_starting_replacement_outlasts_an_instance_that_returns_without_a_process() {
+        let [reboot, crash, back] = [
+            Reason::AgentRestarted,
+            Reason::ExecutorTerminated,
+            Reason::AgentReregistered,
+        ]
+        .map(Some);
+        let restart = None;
+        // The notice that the agent is back follows the first of its queued updates.
+        for (level, reasons, keeps_replacement) in [
+            (3, vec![reboot, back], false),
+            (4, vec![reboot, back], true),
+            (4, vec![restart, back], false),
+            (4, vec![crash, back], false),
+            (5, vec![reboot, back], true),
+            (5, vec![reboot, back, restart], false),
+            (5, vec![crash, back], true),
+            (5, vec![crash, back, restart], false),
+            (5, vec![crash, back, restart, crash], true),
         ] {
             let (mut world, mut spec, mut out) = (World::new(2), spec(1, 1), Vec::new());
             world.now.level = shoal_api::FormatLevel(level);
@@ -578,7 +599,7 @@ mod tests {
             let task = &world.place()[0];
             world.status(task, TaskState::Unreachable);
             let [old, new] = [task, &world.claim()[0]].map(|it| InstanceId::parse(it).unwrap());
-            for reason in [reason, Some(Reason::AgentReregistered)] {
+            for &reason in &reasons {
                 let seen = Seen {
                     task,
                     state: TaskState::Running,
@@ -593,7 +614,8 @@ mod tests {
             world.services.reconcile(old.service, now, &mut out);
             world.follow(out);
             let kept = [old, new].map(|it| world.services.instance(it).is_some());
-            assert_eq!(kept, [!keeps_replacement, keeps_replacement]);
+            let expected = [!keeps_replacement, keeps_replacement];
+            assert_eq!(kept, expected, "{level} {reasons:?}");
         }
     }
 

@@ -79,9 +79,21 @@ impl Services {
             self.stop_if_replaced(id, Placed::serves, out);
         } else if now.level.supports(Feature::MassOutages) {
             let is_unhealthy = self.instances.placed(id).and_then(|it| it.healthy) == Some(false);
-            let is_starting = |it: &Placed| it.fate == Fate::Stays && it.lost.is_none();
-            self.stop_if_replaced(id, |it| it.serves() || is_unhealthy && is_starting(it), out);
+            self.stop_if_replaced(id, |it| it.serves() || is_unhealthy && it.is_live(), out);
         }
+    }
+
+    /// Whether another live instance has the same index and definition, and is not part of a migration.
+    pub(super) fn has_duplicate(&self, id: InstanceId) -> bool {
+        let index = self.index_of(id);
+        let configured = self.instances.get(&id).map(|row| row.configured);
+        !self.instances.is_migrating(id)
+            && (self.instances.identified(id.service)).any(|(other, row, identity)| {
+                other != id
+                    && identity.is_some_and(|it| Some(it.index) == index && !it.is_migrating)
+                    && Some(row.configured) == configured
+                    && row.placed().is_some_and(Placed::is_live)
+            })
     }
 
     /// Kills an instance if its index has another one that is better.

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{InstanceId, Instant};
+use shoal_api::{Feature, FormatLevel, InstanceId, Instant, TaskState};
 
 use super::compat::level1;
 use super::counters::Counter;
@@ -113,7 +113,7 @@ impl Services {
                 self.indexes.activate(service, index);
             }
         } else if active > wanted {
-            let members = self.members(row, now.time);
+            let members = self.members(row, now.time, now.level);
             let replicas = Replica::all(self.indexes.rows(service), &members);
             let all = replicas.iter().map(Replica::candidate).collect();
             let released = balance::choose(all, active - wanted, &row.goal.spec, now.fleet);
@@ -175,7 +175,7 @@ impl Services {
         let Some(row) = self.numbered(service) else {
             return false;
         };
-        let members = self.members(row, now.time);
+        let members = self.members(row, now.time, now.level);
         let mut actions = self.next_actions(row, &members, now);
         if self.awaits_baseline(service) {
             actions.start.clear();
@@ -207,7 +207,7 @@ impl Services {
     }
 
     /// The instances of a service that are not inactive: by index, and within an index the most useful first.
-    fn members(&self, row: &ServiceRow, now: Instant) -> Vec<Member> {
+    fn members(&self, row: &ServiceRow, now: Instant, level: FormatLevel) -> Vec<Member> {
         let (goal, spec) = (&row.goal, &row.goal.spec);
         let all = self.instances.identified(row.number);
         let members = all.filter_map(|(id, instance, identity)| {
@@ -236,7 +236,15 @@ impl Services {
             })
         });
         let mut members: Vec<Member> = members.collect();
-        members.sort_by_key(|one| (one.index, Reverse((one.progress, one.rank))));
+        let has_no_process = |one: &Member| {
+            one.progress == Progress::Placed
+                && level.supports(Feature::ProcessAwareReturns)
+                && (self.instances.placed(one.id)).is_some_and(|it| it.state == TaskState::Killing)
+        };
+        members.sort_by_cached_key(|one| {
+            let usefulness = (one.progress, !has_no_process(one), one.rank);
+            (one.index, Reverse(usefulness))
+        });
         members
     }
 

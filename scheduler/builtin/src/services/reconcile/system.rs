@@ -98,7 +98,7 @@ impl Services {
             };
             // An update passes over a disconnected agent, which can return before its layout is stored.
             let is_stalled = || {
-                let members = self.members(row, now.time);
+                let members = self.members(row, now.time, now.level);
                 !self.next_actions(row, &members, now).stop.is_empty()
             };
             self.layout(row, now) != stored || row.goal.former.is_some() && is_stalled()
@@ -176,7 +176,7 @@ impl Services {
         if row.goal.instances == 0 {
             return layout;
         }
-        let members = self.members(row, now.time);
+        let members = self.members(row, now.time, now.level);
         let mut running: BTreeMap<AgentId, Member> = BTreeMap::new();
         for member in members
             .iter()
@@ -238,7 +238,7 @@ impl Services {
     pub(super) fn is_system_reached(&self, row: &ServiceRow, now: Context<'_>) -> bool {
         let range = self.indexes.range_of(row);
         let (mut available, mut stopping) = (BTreeSet::new(), BTreeSet::new());
-        for member in self.members(row, now.time) {
+        for member in self.members(row, now.time, now.level) {
             let is_in_range = range.is_none_or(|range| range.contains(member.index));
             let is_newest = member.generation == Generation::Newest;
             if member.progress == Progress::Available && is_newest == is_in_range {
