@@ -255,6 +255,9 @@ impl Master {
     /// Makes the due decisions, and forwards or proposes all pending commands.
     fn flush(&mut self) {
         self.sessions.flush_updates(&mut self.replica);
+        if let Some(read) = self.sessions.take_launch_read(&self.replica) {
+            self.after_read(AfterRead::Launch(read));
+        }
         if self.replica.declines.is_due(self.replica.now) {
             self.replica.flush_due_declines(|replica, declines| {
                 self.frameworks.repeat_offers(replica, declines)

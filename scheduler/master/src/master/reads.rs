@@ -17,6 +17,7 @@ use crate::limits::ASKS;
 use crate::peer::LedgerMessage;
 use crate::replication::Replica;
 use crate::replication::proposals::Waiter;
+use crate::sessions::LaunchRead;
 
 /// The timeout of a query to the leader. Ours.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(5);
@@ -42,6 +43,8 @@ pub(crate) enum AfterRead {
     KvTouch(Toucher, Vec<i64>),
     /// Answer an agent's request for leases.
     Leases(Conn, (AgentId, Epoch), LeaseRenewal),
+    /// Launch job runs, unless the leader has moved them.
+    Launch(LaunchRead),
 }
 
 /// Pending reads and queries.
@@ -125,6 +128,7 @@ impl Master {
             }
             AfterRead::KvSync(ask) => kv_synced(&mut self.replica, ask),
             AfterRead::Leases(conn, session, wanted) => self.grant_leases(conn, session, wanted),
+            AfterRead::Launch(read) => self.sessions.launch_after_read(&mut self.replica, read),
             AfterRead::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
             AfterRead::Call(ask, call) => self.call_after_read(ask, call),
             AfterRead::Reconcile(ask, framework, stream, tasks) => {
@@ -167,6 +171,7 @@ impl Master {
             AfterRead::ReconcileHere(..) => return,
             // The agent asks again, and then another master.
             AfterRead::Leases(..) => return,
+            AfterRead::Launch(read) => return self.sessions.launch_read_failed(read),
             AfterRead::KvSync(ask) => return self.replica.kv_answer(ask, Err(refused)),
             AfterRead::KvTouch(toucher, _) => {
                 return refuse_touch(&mut self.replica, toucher, refused);

@@ -1,42 +1,66 @@
-//! Delays the launches of job runs that this master learns of late.
+//! Confirms with the quorum that a job run is still wanted, before a follower launches it.
 //!
 //! A master that catches up after a partition applies old entries one by one. If the leader has moved a run meanwhile,
-//! its kill follows a few entries after its launch. Sending that launch at once would start the run a second time.
+//! its kill follows some entries after its launch. Sending that launch at once would start the run a second time. A
+//! follower cannot tell the age of an entry, because clocks may differ, so each launch waits for a linearizable read.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use shoal_api::job::{FRAMEWORK_ID, JobRunId};
 use shoal_api::{AgentId, Epoch, Instant, TaskKey};
 use shoal_offers::Desired;
 
-use super::run_starts::REDIALS_WITHIN;
 use super::{SessionManager, session_epoch};
 use crate::replication::Replica;
 
-/// How long a late launch waits for the entries that follow it. A master whose clock is ahead of the leader's takes
-/// every launch for late, so the wait is short.
-const CATCH_UP: Duration = Duration::from_millis(500);
+/// How long the read may take. Longer: it is repeated, because the leader may have moved the run since it answered.
+/// Ours: well below [`REDIALS_WITHIN`](super::run_starts::REDIALS_WITHIN).
+const READ_WITHIN: Duration = Duration::from_secs(1);
 
-/// When each delayed launch is due.
-pub(super) type LateLaunches = BTreeMap<(AgentId, TaskKey), Instant>;
+type Launches = BTreeSet<(AgentId, TaskKey)>;
+
+/// The launches whose read has not started.
+#[derive(Debug, Default)]
+pub(super) struct LateLaunches {
+    new: Launches,
+    /// Those whose read has failed. They wait for the next tick.
+    failed: Launches,
+}
+
+impl LateLaunches {
+    pub(super) fn retry(&mut self) {
+        self.new.append(&mut self.failed);
+    }
+}
+
+/// The launches that wait for one read.
+#[derive(Debug)]
+pub(crate) struct LaunchRead {
+    launches: Launches,
+    started: Instant,
+}
 
 /// Whether the task is a run that the leader may have moved in an entry that this master has not applied.
-fn is_late(replica: &Replica, task: &TaskKey) -> bool {
-    if task.framework.as_str() != FRAMEWORK_ID {
+fn may_have_moved(replica: &Replica, task: &TaskKey) -> bool {
+    if task.framework.as_str() != FRAMEWORK_ID || replica.status.leader == Some(replica.config.raft)
+    {
         return false;
     }
     let jobs = &replica.state.jobs;
     let id = JobRunId::parse(task.task.as_str()).filter(|id| jobs.is_sent(*id));
-    let run = id
-        .and_then(|id| jobs.run(id))
-        .filter(|run| run.pin.is_none());
-    run.and_then(|run| run.place())
-        .is_some_and(|place| place.staged + REDIALS_WITHIN <= replica.wall)
+    id.and_then(|id| jobs.run(id))
+        .is_some_and(|run| run.pin.is_none())
+}
+
+/// The session and the launch of a task, if the ledger still wants this master to send it.
+fn wanted(replica: &Replica, agent: AgentId, task: &TaskKey) -> Option<(Epoch, Desired)> {
+    let desired = replica.state.offers.desired_of(agent, task);
+    session_epoch(replica, agent).zip(desired.filter(|it| matches!(it, Desired::Run(_))))
 }
 
 impl SessionManager {
-    /// Sends the command for a task, unless it is a late launch.
+    /// Sends the command for a task, unless it is a launch that needs a read.
     pub(super) fn send_or_delay(
         &mut self,
         replica: &mut Replica,
@@ -45,24 +69,37 @@ impl SessionManager {
         desired: Desired,
     ) {
         if let Desired::Run(assignment) = &desired
-            && is_late(replica, &assignment.key)
+            && may_have_moved(replica, &assignment.key)
         {
-            let entry = self.late_launches.entry((agent, assignment.key.clone()));
-            entry.or_insert(replica.now + CATCH_UP);
+            self.late_launches
+                .new
+                .insert((agent, assignment.key.clone()));
         } else {
             self.send_desired(replica, agent, epoch, desired);
         }
     }
 
-    /// Sends the delayed launches that the ledger still wants.
-    pub(super) fn send_late_launches(&mut self, replica: &mut Replica) {
-        let due = self
-            .late_launches
-            .extract_if(.., |_, due| *due <= replica.now);
-        for ((agent, task), _) in Vec::from_iter(due) {
-            if let Some(epoch) = session_epoch(replica, agent)
-                && let Some(run @ Desired::Run(_)) = replica.state.offers.desired_of(agent, &task)
-            {
+    /// Takes the launches for which the caller must start a read.
+    pub(crate) fn take_launch_read(&mut self, replica: &Replica) -> Option<LaunchRead> {
+        let mut launches = std::mem::take(&mut self.late_launches.new);
+        launches.retain(|(agent, task)| wanted(replica, *agent, task).is_some());
+        let started = replica.now;
+        (!launches.is_empty()).then_some(LaunchRead { launches, started })
+    }
+
+    /// Keeps the launches of a failed read for another.
+    pub(crate) fn launch_read_failed(&mut self, mut read: LaunchRead) {
+        self.late_launches.failed.append(&mut read.launches);
+    }
+
+    /// Sends the launches that the ledger still wants after their read.
+    pub(crate) fn launch_after_read(&mut self, replica: &mut Replica, read: LaunchRead) {
+        // A read-only replica answers reads without a majority.
+        if replica.is_read_only() || read.started + READ_WITHIN < replica.now {
+            return self.launch_read_failed(read);
+        }
+        for (agent, task) in read.launches {
+            if let Some((epoch, run)) = wanted(replica, agent, &task) {
                 self.send_desired(replica, agent, epoch, run);
             }
         }

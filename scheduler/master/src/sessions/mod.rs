@@ -28,6 +28,7 @@ use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 use self::connections::{Connections, Due, KnownTasks, Phase};
 use self::dependencies::DependencyWatch;
 use self::late_launches::LateLaunches;
+pub(crate) use self::late_launches::LaunchRead;
 use self::protocols::Protocols;
 use self::run_starts::Starts;
 use crate::input::{Conn, Output};
@@ -200,7 +201,7 @@ impl SessionManager {
         replica.send_agent(conn, welcome);
         self.send_dependencies(replica, agent, epoch);
         for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
-            self.send_desired(replica, agent, epoch, desired);
+            self.send_or_delay(replica, agent, epoch, desired);
         }
         self.forget_unknown(replica, conn, agent, epoch);
         self.resend_trash_moves(replica, conn);
@@ -341,7 +342,7 @@ impl SessionManager {
     }
 
     pub(crate) fn tick(&mut self, replica: &mut Replica) {
-        self.send_late_launches(replica);
+        self.late_launches.retry();
         for (agent, epoch) in self.connections.take_due_closes(replica.now) {
             // After a successful redirect, the ledger has a newer session.
             if session_epoch(replica, agent) == Some(epoch) {

@@ -48,6 +48,8 @@ struct Cluster {
     next: u64,
     /// A master whose messages to the others are lost.
     muted: Option<RaftId>,
+    /// A master that receives nothing from the others, and the messages that wait for it.
+    delayed: Option<(RaftId, Vec<Input>)>,
 }
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
@@ -110,6 +112,7 @@ impl Cluster {
             events: BTreeMap::new(),
             next: 0,
             muted: None,
+            delayed: None,
         };
         for id in 1..=count {
             for on in &ids {
@@ -161,7 +164,10 @@ impl Cluster {
                             node,
                             message,
                         };
-                        inputs.push((to, input));
+                        match &mut self.delayed {
+                            Some((delayed, waiting)) if *delayed == to => waiting.push(input),
+                            Some(_) | None => inputs.push((to, input)),
+                        }
                     }
                     Output::Persist { ticket, .. } => {
                         inputs.push((*id, Input::Persisted(ticket)));

@@ -22,13 +22,7 @@ impl World {
         let leader = cluster.leader();
         let follower = *cluster.masters.keys().find(|id| **id != leader).unwrap();
         let conn = cluster.agent(follower, 100);
-        let Request::ChangeJobs(JobsCommand::Write(mut write)) = restore::duplicates::local_job()
-        else {
-            unreachable!()
-        };
-        write.spec.delivery = Delivery::Once;
-        write.spec.task.resources = Resources::parse("cpus:0.5;mem:32").unwrap();
-        cluster.ask(leader, Request::ChangeJobs(JobsCommand::Write(write)));
+        add_job(&mut cluster);
         cluster.run(Duration::from_millis(500));
         let [run] = &launches(&cluster)[..] else {
             panic!("not one launch: {:?}", cluster.to_agents)
@@ -80,6 +74,18 @@ impl World {
     }
 }
 
+/// Adds a job whose first run is due.
+fn add_job(cluster: &mut Cluster) {
+    let Request::ChangeJobs(JobsCommand::Write(mut write)) = restore::duplicates::local_job()
+    else {
+        unreachable!()
+    };
+    write.spec.delivery = Delivery::Once;
+    write.spec.task.resources = Resources::parse("cpus:0.5;mem:32").unwrap();
+    let leader = cluster.leader();
+    cluster.ask(leader, Request::ChangeJobs(JobsCommand::Write(write)));
+}
+
 fn launches(cluster: &Cluster) -> Vec<Arc<Assignment>> {
     let all = cluster.to_agents.iter().filter_map(|it| match &it.2 {
         MasterMessage::Launch { assignment, .. } => Some(Arc::clone(assignment)),
@@ -127,4 +133,45 @@ fn an_uncommitted_start_in_a_hello_closes_the_connection() {
     assert!(world.has_session());
     world.cluster.run(Duration::from_millis(300));
     assert!(!world.has_session());
+}
+
+/// A follower holds the only agent's session. It learns of a run's launch after `delay`, and then hears nothing.
+fn with_late_launch(delay: Duration) -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(5));
+    let leader = cluster.leader();
+    let follower = *cluster.masters.keys().find(|id| **id != leader).unwrap();
+    cluster.agent(follower, 100);
+    cluster.run(Duration::from_secs(1));
+    cluster.delayed = Some((follower, Vec::new()));
+    add_job(&mut cluster);
+    cluster.run(delay);
+    let has_run = |cluster: &Cluster| cluster.masters[&follower].state().jobs.sent().count() > 0;
+    while !has_run(&cluster) {
+        let (_, waiting) = cluster.delayed.as_mut().unwrap();
+        let input = waiting.remove(0);
+        cluster.step(follower, input);
+    }
+    cluster
+}
+
+#[test]
+fn a_master_that_catches_up_launches_no_run_before_it_is_up_to_date() {
+    let mut cluster = with_late_launch(Duration::from_secs(3));
+    cluster.run(Duration::from_millis(800));
+    assert_eq!(launches(&cluster), []);
+    cluster.delayed = None;
+    cluster.run(Duration::from_secs(3));
+    assert_eq!(launches(&cluster).len(), 1);
+}
+
+#[test]
+fn a_read_that_is_answered_late_launches_no_run() {
+    let mut cluster = with_late_launch(Duration::ZERO);
+    cluster.run(Duration::from_millis(1_200));
+    let (follower, waiting) = cluster.delayed.as_mut().unwrap();
+    for (follower, input) in std::iter::repeat(*follower).zip(std::mem::take(waiting)) {
+        cluster.step(follower, input);
+    }
+    assert_eq!(launches(&cluster), []);
 }
