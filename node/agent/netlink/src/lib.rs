@@ -9,7 +9,8 @@
 //! - `nftables`, `conntrack`: firewall tables; tracked flows.
 //! - `wireguard`: keys and peers.
 //! - `sockets`: lists and aborts TCP sockets.
-//! - `socket`, `namespace`: the netlink socket; switching network namespaces.
+//! - `socket`, `timeout`: the netlink socket; the time limit of a request.
+//! - `namespace`: switching network namespaces.
 
 pub mod conntrack;
 pub mod limits;
@@ -20,4 +21,5 @@ mod socket;
 pub mod sockets;
 #[cfg(test)]
 mod tests;
+mod timeout;
 pub mod wireguard;

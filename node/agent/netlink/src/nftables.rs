@@ -16,6 +16,7 @@ use netlink_socket2::NetlinkSocket;
 
 use crate::limits;
 use crate::socket::Socket;
+use crate::timeout;
 
 const REGISTER: u32 = libc::NFT_REG_1 as u32;
 /// Offsets in the IPv4 header.
@@ -281,7 +282,10 @@ impl<'a> Batch<'a> {
     fn commit(mut self) -> io::Result<()> {
         self.messages.request().op_batch_end_do(&subsystem());
         let batch = Framed(self.messages.finalize());
-        Ok(NetlinkSocket::new().request_chained(&batch)?.recv_all()?)
+        let send = move |_: &dyn Fn(&[u8])| {
+            Ok(NetlinkSocket::new().request_chained(&batch)?.recv_all()?)
+        };
+        timeout::run(limits::TIMEOUT, send, &mut |_| ())
     }
 }
 

@@ -1,24 +1,32 @@
 //! A socket of one netlink protocol.
 
-use std::cell::RefCell;
+use std::cell::Cell;
+use std::marker::PhantomData;
 use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use netlink_bindings::traits::{NetlinkRequest, Protocol};
 use netlink_socket2::NetlinkSocket;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
+use crate::{limits, timeout};
+
 /// It stays in the namespace in which it was opened.
 pub struct Socket {
-    inner: RefCell<NetlinkSocket>,
+    /// Locked between requests only by one that has timed out.
+    inner: Arc<Mutex<NetlinkSocket>>,
     protocol: u16,
+    /// Requests must not overlap.
+    unshared: PhantomData<Cell<()>>,
 }
 
 impl Socket {
     pub fn open(protocol: libc::c_int) -> io::Result<Self> {
         let socket = Self {
-            inner: RefCell::default(),
+            inner: Arc::default(),
             protocol: protocol as u16,
+            unshared: PhantomData,
         };
         // The library opens the descriptor at the first request, when the thread could be in another namespace.
         if let Err(error) = socket.send_as(libc::NLMSG_NOOP as u16, &[]) {
@@ -37,7 +45,7 @@ impl Socket {
 
     /// Sends a request, and waits for its acknowledgement.
     pub fn send(&self, request: &impl NetlinkRequest) -> io::Result<()> {
-        self.exchange(&Encoded::of(request), &mut |_| ())
+        self.exchange(Encoded::of(request), &mut |_| ())
     }
 
     /// Sends a message of a type for which the library has no operation.
@@ -49,7 +57,7 @@ impl Socket {
         self.send(&Encoded {
             protocol,
             flags: 0,
-            payload,
+            payload: payload.to_vec(),
         })
     }
 
@@ -60,7 +68,7 @@ impl Socket {
         mut select: impl FnMut(R::ReplyType<'_>) -> Option<T>,
     ) -> io::Result<Vec<T>> {
         let mut all = Vec::new();
-        self.exchange(&Encoded::of(request), &mut |it| {
+        self.exchange(Encoded::of(request), &mut |it| {
             all.extend(select(R::decode_reply(it)))
         })?;
         Ok(all)
@@ -78,13 +86,17 @@ impl Socket {
             .ok_or(io::ErrorKind::InvalidData)?)
     }
 
-    fn exchange(&self, request: &Encoded<'_>, each: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let mut socket = self.inner.borrow_mut();
-        let mut response = socket.request(request)?;
-        while let Some(message) = response.recv() {
-            each(message?);
-        }
-        Ok(())
+    fn exchange(&self, request: Encoded, each: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+        let socket = Arc::clone(&self.inner);
+        let exchange = move |emit: &dyn Fn(&[u8])| {
+            let mut socket = socket.try_lock().map_err(|_| timeout::timed_out())?;
+            let mut response = socket.request(&request)?;
+            while let Some(message) = response.recv() {
+                emit(message?);
+            }
+            Ok(())
+        };
+        timeout::run(limits::TIMEOUT, exchange, each)
     }
 }
 
@@ -95,23 +107,23 @@ impl fmt::Debug for Socket {
 }
 
 /// A request without its type, which keeps the library's tables of attribute names out of the binary.
-struct Encoded<'a> {
+struct Encoded {
     protocol: Protocol,
     flags: u16,
-    payload: &'a [u8],
+    payload: Vec<u8>,
 }
 
-impl<'a> Encoded<'a> {
-    fn of(request: &'a impl NetlinkRequest) -> Self {
+impl Encoded {
+    fn of(request: &impl NetlinkRequest) -> Self {
         Self {
             protocol: request.protocol(),
             flags: request.flags(),
-            payload: request.payload(),
+            payload: request.payload().to_vec(),
         }
     }
 }
 
-impl NetlinkRequest for Encoded<'_> {
+impl NetlinkRequest for Encoded {
     type ReplyType<'buf> = &'buf [u8];
 
     fn protocol(&self) -> Protocol {
@@ -123,7 +135,7 @@ impl NetlinkRequest for Encoded<'_> {
     }
 
     fn payload(&self) -> &[u8] {
-        self.payload
+        &self.payload
     }
 
     fn decode_reply(message: &[u8]) -> &[u8] {
