@@ -464,7 +464,6 @@ pub async fn run_in(
 fn a_command_in_a_task_ends_with_what_it_started() {
     for isolators in [
         &[Isolator::Pids(40), Isolator::Namespaces][..],
-        // Without a cgroup, leftover processes cannot be found, and nothing waits for them.
         &[Isolator::Namespaces],
     ] {
         let Some(home) = isolated(isolators) else {
@@ -475,13 +474,17 @@ fn a_command_in_a_task_ends_with_what_it_started() {
         let task = key("t", 1);
         life.launch(&mut session, &task, shell("exec sleep 1000"));
         life.updates(&mut session, 2);
-        let line = "setsid sleep 1000 & (setsid sleep 1000 &); echo begun; exit 3";
+        let child = format!("sleep 1000.{}", std::process::id());
+        let line = format!("setsid {child} & (setsid {child} &); sleep 0.2; echo begun; exit 3");
         let ended = async {
             let window = &life.executor.window;
-            tokio::time::timeout(PATIENCE, run_in(window, &task, line)).await
+            tokio::time::timeout(PATIENCE, run_in(window, &task, &line)).await
         };
         let ended = life.runtime.block_on(ended).unwrap();
         assert_eq!(ended, ("begun\n".to_owned(), Outcome::Code(3)));
+        let all = fs::read_dir("/proc").unwrap().flatten();
+        let mut lines = all.filter_map(|it| fs::read_to_string(it.path().join("cmdline")).ok());
+        assert!(!lines.any(|it| it.replace('\0', " ").trim() == child));
         for group in groups(&home) {
             let processes = fs::read_to_string(group.join("cgroup.procs")).unwrap();
             assert_eq!(processes.lines().count(), 1, "{processes}");

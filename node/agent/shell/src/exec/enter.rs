@@ -29,7 +29,7 @@ use shoal_keeper::OomShield;
 use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
 use super::fork_server;
-use super::orphans::{self, ExecCgroup};
+use super::orphans::{self, ExecCgroup, Mark};
 use super::quoting::quoted_words;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
@@ -214,6 +214,8 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let group =
         (!entry.keeps_children).then(|| ExecCgroup::below(&entry.groups, entry.is_privileged));
     let group = group.flatten();
+    let needs_mark = !entry.keeps_children && (group.is_none() || entry.is_privileged);
+    let mark = needs_mark.then(Mark::new).and_then(Result::ok);
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
     // The command's orphans become children of this process, which can then find them.
     let own = rustix::process::getpid();
@@ -227,7 +229,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         )
         .map_err(failed("cannot enter the task's PID namespace"))?;
     }
-    let child = shoal_keeper::fork(given, || become_command(&entry))
+    let child = shoal_keeper::fork(given, || become_command(&entry, mark))
         .map_err(|error| format!("cannot start a process in the task: {error}"))?;
     if shield.is_some() {
         orphans::avoid_oom_kill(&entry.groups);
@@ -241,10 +243,10 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let term = wait(control, child, holder);
     let term = term.map_err(|error| format!("cannot wait for the command: {error}"))?;
     if is_terminating(term.as_ref()) {
-        orphans::wait(child, group.as_ref());
+        orphans::wait(child, group.as_ref(), mark);
     }
     if !entry.keeps_children {
-        orphans::kill(child, group.as_ref());
+        orphans::kill(child, group.as_ref(), mark);
     }
     let status = waitpid(Some(pid(child)), WaitOptions::empty());
     let status = status.map_err(failed("cannot reap the command"))?;
@@ -406,10 +408,13 @@ fn namespace_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
 }
 
 /// The second process: executes the command, or prints the error and returns a shell's exit code for it.
-fn become_command(entry: &Entry) -> u8 {
+fn become_command(entry: &Entry, mark: Option<Mark>) -> u8 {
     if let Err((what, error)) = prepare(entry) {
         print_error(&format!("{what}: {error}"));
         return 126;
+    }
+    if let Some(mark) = mark {
+        mark.apply();
     }
     execute(entry)
 }

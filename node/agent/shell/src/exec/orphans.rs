@@ -1,8 +1,8 @@
 //! Finds and kills the processes that a command leaves behind.
 //!
-//! A command runs in its own cgroup, below one of the task's. Without cgroups, its processes are recognized by their
-//! session, or because they were reparented to the supervisor. In a PID namespace, orphans are reparented to that
-//! namespace's init, so one that has also left the session survives until the task exits.
+//! A command runs in its own cgroup, below one of the task's. The host may have no cgroups, and a privileged task can
+//! move processes to others. Processes are then recognized by their session, by the supervisor as their parent, or by
+//! the command's [`Mark`]. Only the mark finds a daemon in a PID namespace, whose init adopts all orphans.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use rustix::event::{Timespec, poll};
-use rustix::process::{Signal, WaitId, WaitIdOptions};
+use rustix::process::{Resource, Rlimit, Signal, WaitId, WaitIdOptions, getrlimit, setrlimit};
 use shoal_host::process_stat::Stat;
 
 use super::enter::pid;
@@ -39,6 +39,45 @@ pub fn avoid_oom_kill(groups: &[PathBuf]) {
             .iter()
             .find(|group| group.join("memory.oom_control").exists());
         let _stays = memory.and_then(|task| task.parent()?.parent()).map(join);
+    }
+}
+
+/// A random value of the soft limit `RLIMIT_LOCKS`, which Linux does not enforce and every descendant inherits. The
+/// keeper tags tasks in the same way, with higher values.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark {
+    value: u64,
+    /// The start of the supervisor, in clock ticks. No older process has the mark.
+    since: u64,
+}
+
+impl Mark {
+    /// A new mark for a command of this process.
+    pub fn new() -> io::Result<Mark> {
+        let mut random = [0; 8];
+        rustix::rand::getrandom(&mut random, rustix::rand::GetRandomFlags::empty())?;
+        Ok(Mark {
+            value: (1 << 61) | (u64::from_ne_bytes(random) >> 3),
+            since: Stat::of(std::process::id()).map_or(0, |it| it.started),
+        })
+    }
+
+    /// Marks the calling process, unless its task has set a lower limit.
+    pub fn apply(self) {
+        let limit = getrlimit(Resource::Locks);
+        if limit.current.is_none_or(|it| it >= 1 << 61) {
+            let current = Some(self.value);
+            let _unmarked = setrlimit(Resource::Locks, Rlimit { current, ..limit });
+        }
+    }
+
+    fn is_on(self, process: u32, stat: &Stat) -> bool {
+        let soft_limit = || {
+            let limits = fs::read_to_string(format!("/proc/{process}/limits")).ok()?;
+            let (_, values) = limits.split_once("Max file locks")?;
+            values.split_whitespace().next()?.parse().ok()
+        };
+        stat.started >= self.since && soft_limit() == Some(self.value)
     }
 }
 
@@ -104,8 +143,8 @@ fn is_v1_cpuset(group: &Path) -> bool {
 }
 
 /// Waits until the processes that a command left behind have exited.
-pub fn wait(command: u32, group: Option<&ExecCgroup>) {
-    while !left_behind(command, group).is_empty() {
+pub fn wait(command: u32, group: Option<&ExecCgroup>, mark: Option<Mark>) {
+    while !left_behind(command, group, mark).is_empty() {
         let _paused = poll(
             &mut [],
             Timespec::try_from(limits::EXEC_WATCH).ok().as_ref(),
@@ -115,10 +154,10 @@ pub fn wait(command: u32, group: Option<&ExecCgroup>) {
 
 /// Kills the processes that an exited command left behind. The command must not be reaped yet, so that its pid
 /// cannot have been reused.
-pub fn kill(command: u32, group: Option<&ExecCgroup>) {
+pub fn kill(command: u32, group: Option<&ExecCgroup>, mark: Option<Mark>) {
     let deadline = Instant::now() + limits::EXEC_GRACE;
     loop {
-        let left = left_behind(command, group);
+        let left = left_behind(command, group, mark);
         if left.is_empty() || Instant::now() >= deadline {
             // A privileged task may have moved some of them to another cgroup.
             let _ended = rustix::process::kill_process_group(pid(command), Signal::KILL);
@@ -135,13 +174,18 @@ pub fn kill(command: u32, group: Option<&ExecCgroup>) {
     }
 }
 
-/// The live processes in the command's cgroup or session, and the supervisor's adopted orphans. Excludes the command
-/// and the supervisor.
-fn left_behind(command: u32, group: Option<&ExecCgroup>) -> BTreeSet<u32> {
+/// The live processes in the command's cgroup or session or with its mark, and the supervisor's adopted orphans.
+/// Excludes the command and the supervisor.
+fn left_behind(command: u32, group: Option<&ExecCgroup>, mark: Option<Mark>) -> BTreeSet<u32> {
     let own = std::process::id();
-    let is_of = |stat: Stat| stat.parent == own || stat.session == command;
+    let is_of = |number: u32, stat: &Stat| {
+        stat.parent == own
+            || stat.session == command
+            || mark.is_some_and(|it| it.is_on(number, stat))
+    };
     let known = candidates(group).into_iter().filter(|number| {
-        *number != command && Stat::of(*number).is_some_and(|stat| stat.lives && is_of(stat))
+        *number != command
+            && Stat::of(*number).is_some_and(|stat| stat.lives && is_of(*number, &stat))
     });
     let mut left: BTreeSet<u32> = known.collect();
     left.extend(group.into_iter().flat_map(ExecCgroup::processes));
@@ -186,6 +230,6 @@ mod tests {
 
         let task = tempfile::tempdir().unwrap();
         let empty = ExecCgroup::below(&[task.path().to_owned()], true).unwrap();
-        assert!(left_behind(command.id(), Some(&empty)).contains(&orphan));
+        assert!(left_behind(command.id(), Some(&empty), None).contains(&orphan));
     }
 }
