@@ -561,7 +561,7 @@ catalogue! {
     SITE_LEASES_EXPIRED = Kind::Counter, "shoal_site_leases_expired_total", [],
         "Processes of exclusive services that were stopped on this agent because their lease expired.";
     SITE_FAULTS = Kind::Gauge, "shoal_site_faults", ["kind"],
-        "Faults of site work on this agent, by kind: a port that reaches no instance, a job that lacks its downloads, or a task that keeps failing.";
+        "Faults of site work on this agent, by kind: a port that reaches no instance, a job that lacks its downloads or hangs, or a task that keeps failing.";
     SITE_TAKEOVERS = Kind::Counter, "shoal_site_takeovers_total", [],
         "Standbys that this agent started.";
     FLOATING_HELD = Kind::Gauge, "shoal_floating_address_held", [],

@@ -42,6 +42,9 @@ pub enum Kind {
     TaskFailing = 6,
     /// The member tried to take over the service's volumes, and could not.
     VolumesUnavailable = 7,
+    /// An unusually long run blocks the schedule of the job in `subject`. The port is [`NO_PORT`], so that earlier
+    /// releases ignore it.
+    JobBlocked = 8,
 }
 
 impl Fault {

@@ -130,6 +130,8 @@ pub const RESTART_HOLD: Duration = Duration::from_secs(5);
 pub const SCHEDULE_BATCH: u32 = 100;
 /// Pause between batches of [`SCHEDULE_BATCH`], which lets other work run. Ours.
 pub const SCHEDULE_PAUSE: Duration = Duration::from_millis(1);
+/// How long a run must last before it counts as hung. Ours: as in `shoal status`.
+pub const HUNG_RUN: Duration = Duration::from_secs(3_600);
 /// How long a holder's window for claiming a time of a site job stays open. Ours: half of the delay between ranks.
 pub const JOB_WINDOW: Duration = Duration::from_secs(5);
 /// Interval at which a holder of a site job looks at a due time that it cannot claim yet. Ours.

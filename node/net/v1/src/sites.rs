@@ -183,7 +183,7 @@ pub struct SiteProblem {
     /// The service id or the job name.
     pub workload: String,
     /// `not_published`, `one_publisher`, `not_listening`, `no_instance`, `instance_unreachable`, `job_preparing`,
-    /// `job_unprepared` or `too_many_agents`.
+    /// `job_unprepared`, `job_blocked` or `too_many_agents`.
     pub cause: String,
     /// The agents that it concerns.
     pub agents: Vec<String>,

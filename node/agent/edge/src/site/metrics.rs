@@ -32,7 +32,7 @@ pub(crate) fn export(view: &View) {
 pub(crate) fn export_faults(faults: &[Fault]) {
     let label = |fault: &Fault| match fault.kind() {
         Kind::Unbound | Kind::Unselected | Kind::NoInstance | Kind::Unreachable => "port",
-        Kind::JobPreparing | Kind::JobUnprepared => "job",
+        Kind::JobPreparing | Kind::JobUnprepared | Kind::JobBlocked => "job",
         Kind::TaskFailing | Kind::VolumesUnavailable => "task",
     };
     for kind in ["port", "job", "task"] {

@@ -106,6 +106,12 @@ impl Reports {
         for job in &plan.jobs {
             problems.extend(self.faults_of(&job.name, 0, &format!("job {}", job.name)));
         }
+        // These include local jobs, which are not in the plan.
+        let faults = self.0.iter().flat_map(|(_, faults)| faults);
+        let blocked = faults.filter(|it| it.kind() == Kind::JobBlocked);
+        for job in BTreeSet::from_iter(blocked.map(|it| &it.subject)) {
+            problems.extend(self.faults_of(job, NO_PORT, &format!("the schedule of job {job}")));
+        }
         problems
     }
 
@@ -168,6 +174,7 @@ impl Reports {
                     "its downloads have not finished",
                 ),
                 Kind::JobUnprepared => ("job_unprepared", "needs the uplink", error),
+                Kind::JobBlocked => ("job_blocked", "is blocked", error),
                 Kind::VolumesUnavailable => ("volumes_unavailable", "cannot start", error),
                 Kind::Unselected | Kind::TaskFailing => return None,
             };

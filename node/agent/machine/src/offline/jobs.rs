@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use shoal_api::job::Overlap;
 use shoal_api::local::{LocalRun, Progress};
 use shoal_api::task::{Assignment, Demand};
 use shoal_api::{LaunchIndex, Prng, Resources, TaskKey, TaskSpec, Timestamp};
+use shoal_site::fault::{Fault, Kind, NO_PORT};
 
 use crate::checkpoint::{StoredState, StoredTask};
+use crate::limits::HUNG_RUN;
 use crate::store::Store;
 
 /// Marks the launch numbers that the agent generates. The ledger's never reach this bit.
@@ -23,6 +27,10 @@ pub(crate) struct LocalJobs {
     runs: BTreeMap<TaskKey, TaskKey>,
     /// The pins that an untrusted clock has paused, until the times that they missed are claimed.
     paused: BTreeSet<TaskKey>,
+    /// The pins for which a scheduled time waits behind the active run.
+    queued: BTreeSet<TaskKey>,
+    /// The duration of each pin's longest successful run since the agent started.
+    longest: BTreeMap<TaskKey, Duration>,
 }
 
 impl LocalJobs {
@@ -48,6 +56,39 @@ impl LocalJobs {
 
     pub fn finish_run(&mut self, pin: &TaskKey) {
         self.runs.remove(pin);
+        self.queued.remove(pin);
+    }
+
+    /// Notes that a scheduled time waits for the active run, if there is one.
+    pub fn queue_behind_run(&mut self, pin: &TaskKey) {
+        if self.runs.contains_key(pin) {
+            self.queued.insert(pin.clone());
+        }
+    }
+
+    /// Records how long a successful run took.
+    pub fn record_success(&mut self, store: &Store, pin: &TaskKey, duration: Duration) {
+        self.longest.retain(|it, _| store.live(it).is_some());
+        let longest = self.longest.entry(pin.clone()).or_default();
+        *longest = duration.max(*longest);
+    }
+
+    /// The jobs whose run has kept a later time from starting, and has lasted for [`HUNG_RUN`] and twice as long as any
+    /// successful run.
+    pub fn faults(&self, store: &Store, now: Timestamp) -> impl Iterator<Item = Fault> {
+        self.runs.iter().filter_map(move |(pin, run)| {
+            let (job, run) = (store.live(pin)?.spec().local_job()?, store.live(run)?);
+            let since = run.started()?;
+            let usual = self.longest.get(pin).copied().unwrap_or_default();
+            let has_skipped =
+                self.stored_progress(store, pin).taken > run.spec().local_run()?.progress.taken;
+            let blocks =
+                job.spec.overlap != Overlap::Replace && (has_skipped || self.queued.contains(pin));
+            (blocks && since + HUNG_RUN.max(2 * usual) < now).then(|| {
+                let cause = format!("its run has been active since {since}");
+                Fault::new(Kind::JobBlocked, job.name.as_str(), NO_PORT, &cause)
+            })
+        })
     }
 
     /// Notes that a job waits for a trusted clock.

@@ -42,7 +42,8 @@ pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Inst
             tasks,
         }
     });
-    let jobs = (view.jobs.iter()).filter(|job| sees_work && sight.covers_name(&job.name));
+    let sees_job = |name: &str| sees_work && sight.covers_name(name);
+    let jobs = view.jobs.iter().filter(|job| sees_job(&job.name));
     let jobs = jobs.map(|job| SiteJob {
         job: job.name.clone(),
         agents: job.holders.iter().map(|node| name(view, *node)).collect(),
@@ -73,7 +74,7 @@ pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Inst
         uncovered: uncovered.collect(),
         ..SiteStatus::default()
     };
-    super::verdict::complete(status, &view.plan, &Reports::of_view(view))
+    super::verdict::complete(status, &view.plan, &Reports::of_view(view), sees_job)
 }
 
 /// The floating address of the answering agent.

@@ -87,6 +87,7 @@ pub(super) fn describe(
         status,
         &plan,
         &Reports::of_ledger(state, |node| hub.site_faults(node), site, &plan),
+        |_| false,
     )
 }
 

@@ -7,8 +7,13 @@ use shoal_master::limits::SITE_MEMBERS;
 use shoal_site::Plan;
 use shoal_v1::sites::{SiteProblem, SiteService, SiteStatus};
 
-/// Adds the problems of the services and jobs that `status` shows.
-pub(super) fn complete(mut status: SiteStatus, plan: &Plan, reports: &Reports) -> SiteStatus {
+/// Adds the problems of the services and jobs that `status` shows, and of the local jobs that pass `sees_job`.
+pub(super) fn complete(
+    mut status: SiteStatus,
+    plan: &Plan,
+    reports: &Reports,
+    sees_job: impl Fn(&str) -> bool,
+) -> SiteStatus {
     for task in status.services.iter_mut().flat_map(|it| &mut it.tasks) {
         if reports.is_failing(&task.id) {
             "failing".clone_into(&mut task.state);
@@ -20,6 +25,7 @@ pub(super) fn complete(mut status: SiteStatus, plan: &Plan, reports: &Reports) -
             .iter()
             .any(|it| it.service == problem.workload && it.instances > 0)
             || status.jobs.iter().any(|it| it.job == problem.workload)
+            || (!problem.workload.starts_with('/') && sees_job(&problem.workload))
     });
     let problems = shown.map(|it| SiteProblem {
         workload: it.workload,

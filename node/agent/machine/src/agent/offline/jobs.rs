@@ -243,6 +243,7 @@ impl Agent {
             if overlap == Overlap::Replace {
                 self.end_run_of(pin);
             }
+            self.jobs.queue_behind_run(pin);
             return Next::Wait(again.map(|again| again.at));
         }
         for (times, result) in over {
@@ -328,6 +329,13 @@ impl Agent {
         let mut progress = self.site_jobs.progress(&self.store, &self.jobs, pin);
         if result == LocalResult::Failed && !is_killed {
             progress.again = again(&job.spec, &run, ended);
+        }
+        if let Some(started) = started.filter(|_| result == LocalResult::Succeeded) {
+            self.jobs.record_success(
+                &self.store,
+                pin,
+                Duration::from_secs_f64((ended.as_seconds() - started.as_seconds()).max(0.0)),
+            );
         }
         let report = LocalReport {
             written: job.written,

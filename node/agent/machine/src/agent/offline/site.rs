@@ -139,7 +139,8 @@ impl Agent {
         }
         let keys = self.site_tasks.keys.iter();
         let failing = keys.clone().filter_map(|key| self.failing_pod(key));
-        let faults = self.downloads.faults(&self.store);
+        let blocked = self.jobs.faults(&self.store, self.clock.best(self.io.now));
+        let faults = self.downloads.faults(&self.store).chain(blocked);
         let mark = |key| self.site_jobs.mark(&self.store, &self.jobs, key);
         let local = Local {
             failing_checks: failing.collect(),

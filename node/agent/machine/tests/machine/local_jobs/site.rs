@@ -102,3 +102,24 @@ fn the_next_pin_resumes_when_a_clock_that_was_ahead_is_corrected() {
     world.pass_connected(8);
     assert_eq!(world.started.last(), Some(&(30, 0)));
 }
+
+#[test]
+fn a_site_without_masters_reports_a_run_that_blocks_its_schedule() {
+    let faults = |world: &World| {
+        let view = world.agent.site().unwrap();
+        Vec::from_iter(view.members[0].faults.iter().map(|it| it.subject.clone()))
+    };
+    let mut world = World::of_site();
+    world.pass_connected(12);
+    world.pass(3_590);
+    assert!(!world.agent.is_connected() && faults(&world).is_empty());
+    world.pass(20);
+    assert_eq!(faults(&world), ["tidy"]);
+    world.crash();
+    world.pass(20);
+    assert_eq!(faults(&world), ["tidy"]);
+    // A run of that length is now usual.
+    world.end(DONE);
+    world.pass(3_700);
+    assert_eq!((world.started.len(), faults(&world)), (2, Vec::new()));
+}
