@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::conditions;
+use shoal_api::service::ServiceKind;
 use shoal_api::{HostPort, InstanceId, ServiceId, TaskState, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::placement::Needs;
@@ -130,8 +131,14 @@ impl<'a> Inspector<'a> {
 
     fn placement(&self, row: &ServiceRow) -> Option<Placement> {
         let (state, spec) = (&self.view.state, &*row.goal.spec);
-        let mut instances = state.services.instances_of(row.number);
-        instances.find(|(_, one)| one.placed().is_none())?;
+        let mut instances = state.services.instances_of(row.number).peekable();
+        // A system service gets no pending instance while no agent matches it.
+        let lacks_agents = spec.kind == ServiceKind::Everywhere
+            && row.goal.instances > 0
+            && instances.peek().is_none();
+        if !lacks_agents {
+            instances.find(|(_, one)| one.placed().is_none())?;
+        }
         let (cluster, fleet) = (self.cluster()?, state.fleet());
         let now = Moment::new(self.view.time, self.observed.now);
         let diagnose = state.services.diagnose(row, now.with(&fleet));

@@ -336,3 +336,20 @@ fn an_effect_whose_cause_is_not_listed_stands_alone() {
 fn each_entry_of_an_old_master_is_its_own_group() {
     assert_eq!(grouped(&[["db", "", ""], ["web", "", ""]]), ["db", "web"]);
 }
+
+#[test]
+fn a_system_service_that_matches_no_agent_names_its_constraint() {
+    let mut cluster = Cluster::new("");
+    cluster.apply(&service(
+        "logs",
+        "instances = 'all'\nconstraints = ['tier == gpu']",
+    ));
+    cluster.run(30);
+    cluster.skip(10);
+    let problems = cluster.problems();
+    let [problem] = &problems[..] else {
+        panic!("{problems:?}")
+    };
+    assert!(problem.message.contains("constraint"), "{problem:?}");
+    assert_eq!(problem.next, "shoal why /logs");
+}
