@@ -255,6 +255,23 @@ impl Cluster {
     pub(super) fn enter(&mut self, phase: Phase) {
         if let Some(workload) = &mut self.workload {
             workload.phase = phase;
+            if phase == Phase::Converging {
+                self.admit_system_services();
+            }
+        }
+    }
+
+    /// Removes the attribute from one agent if it excludes the system services from all. They would stay down.
+    fn admit_system_services(&mut self) {
+        let is_excluded = |at: usize| {
+            let mut attributes = self.agents[at].info.attributes.iter();
+            attributes.any(|it| &*it.name == ATTRIBUTE)
+        };
+        let mut central = (0..AGENTS).filter(|at| !self.agents[*at].info.is_confined());
+        if central.clone().all(is_excluded)
+            && let Some(agent) = central.next()
+        {
+            self.toggle_attribute(agent);
         }
     }
 
