@@ -266,7 +266,7 @@ impl Life {
 
 impl Session {
     async fn say(&mut self, message: MasterMessage) {
-        let bytes = Bytes::from(postcard::to_allocvec(&message).unwrap());
+        let bytes = Bytes::from(postcard::to_vec(&message).unwrap());
         self.connection
             .writer
             .write(&mut vec![bytes])

@@ -30,7 +30,7 @@ impl Record for LaneRecord {
 impl LaneRecord {
     /// A record of this version of a lane.
     pub fn new(version: u64, spec: &LaneSpec, definition: String) -> LaneRecord {
-        let spec = postcard::to_allocvec(spec).expect("a lane is always encodable");
+        let spec = postcard::to_vec(spec).expect("a lane is always encodable");
         LaneRecord {
             version,
             spec,

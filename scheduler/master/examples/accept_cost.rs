@@ -194,7 +194,7 @@ impl Cluster {
         let lowest = commands[0].request.counter;
         let sent = commands.len();
         let message = LedgerMessage::Forward { lowest, commands };
-        let bytes = postcard::to_allocvec(&message).expect("a message");
+        let bytes = postcard::to_vec(&message).expect("a message");
         round(self, leader, &bytes);
         let outcomes = std::mem::take(&mut self.outcomes);
         assert_eq!(outcomes.len(), sent, "all are answered");

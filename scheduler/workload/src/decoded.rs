@@ -223,8 +223,8 @@ mod tests {
     fn the_cache_changes_no_stored_byte() {
         let service = toml::from_str("command = 'a'").unwrap();
         let (_, spec) = crate::compile::service("a", &service).unwrap();
-        let before = postcard::to_allocvec(&spec).unwrap();
+        let before = postcard::to_vec(&spec).unwrap();
         assert!(Arc::ptr_eq(&Decoded::of(&spec), &Decoded::of(&spec)));
-        assert_eq!(postcard::to_allocvec(&spec).unwrap(), before);
+        assert_eq!(postcard::to_vec(&spec).unwrap(), before);
     }
 }

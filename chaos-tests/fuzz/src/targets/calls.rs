@@ -183,7 +183,7 @@ fn kept<T>(words: &T)
 where
     T: serde::Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::Debug,
 {
-    let bytes = postcard::to_allocvec(words).expect("words can be written");
+    let bytes = postcard::to_vec(words).expect("words can be written");
     let again: T = postcard::from_bytes(&bytes).expect("what is written can be read");
     assert_eq!(&again, words, "the ledger keeps what it was given");
 }

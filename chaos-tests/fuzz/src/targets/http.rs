@@ -67,7 +67,7 @@ fn run_request(body: &[u8]) -> bool {
     let Some(spec) = shoal_serve_native::v1::read_run(body) else {
         return false;
     };
-    let kept = postcard::to_allocvec(&spec).expect("memory takes every run");
+    let kept = postcard::to_vec(&spec).expect("memory takes every run");
     let again = postcard::from_bytes(&kept).expect("what is written can be read");
     assert_eq!(spec, again, "the ledger keeps what it was given");
     true

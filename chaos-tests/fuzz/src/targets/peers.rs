@@ -183,7 +183,7 @@ where
 }
 
 pub(super) fn bytes_of<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("memory takes every value")
+    postcard::to_vec(value).expect("memory takes every value")
 }
 
 fn request() -> RequestId {

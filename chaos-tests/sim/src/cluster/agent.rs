@@ -413,7 +413,7 @@ impl Cluster {
                 sequence: update.sequence,
             };
             self.check_durable(stream, &durable);
-            let bytes = postcard::to_allocvec(&durable).expect("messages are encodable");
+            let bytes = postcard::to_vec(&durable).expect("messages are encodable");
             self.send_stream(stream, Side::Listener, Packet::ToAgent(Bytes::from(bytes)));
         }
     }
@@ -484,7 +484,7 @@ impl Cluster {
                 self.check_written(host, &message);
                 self.check_freed_slots(host, &message);
                 if let Some(&stream) = self.agent(host).connections.get(&connection) {
-                    let bytes = postcard::to_allocvec(&message).expect("messages are encodable");
+                    let bytes = postcard::to_vec(&message).expect("messages are encodable");
                     self.send_stream(stream, Side::Dialler, Packet::ToMaster(Bytes::from(bytes)));
                 }
             }

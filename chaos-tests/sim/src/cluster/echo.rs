@@ -93,7 +93,7 @@ impl Cluster {
             return;
         };
         if fence_of(&mut message).is_some_and(|fence| *fence < obeyed) {
-            let bytes = postcard::to_allocvec(&message).expect("messages are encodable");
+            let bytes = postcard::to_vec(&message).expect("messages are encodable");
             self.send_stream(stream, Side::Listener, Packet::ToAgent(Bytes::from(bytes)));
         }
     }

@@ -464,7 +464,7 @@ impl Cluster {
         }
         self.commanded(host, conn, &message);
         self.check_durable(StreamNumber(conn.0), &message);
-        let bytes = postcard::to_allocvec(&message).expect("messages are encodable");
+        let bytes = postcard::to_vec(&message).expect("messages are encodable");
         let packet = Packet::ToAgent(Bytes::from(bytes));
         self.send_stream(StreamNumber(conn.0), Side::Listener, packet);
     }
@@ -528,7 +528,7 @@ impl Cluster {
                 Packet::Raft { from, bytes }
             }
             PeerMessage::Ledger(message) => {
-                let bytes = postcard::to_allocvec(&message).expect("messages are encodable");
+                let bytes = postcard::to_vec(&message).expect("messages are encodable");
                 Packet::Ledger {
                     from,
                     bytes: Bytes::from(bytes),

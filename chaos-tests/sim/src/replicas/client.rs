@@ -104,7 +104,7 @@ impl Client {
             request,
             lowest: request.counter,
         };
-        let body = postcard::to_allocvec(&self.key).expect("a number is encodable");
+        let body = postcard::to_vec(&self.key).expect("a number is encodable");
         let command = Command {
             header,
             module: ModuleNumber(900),

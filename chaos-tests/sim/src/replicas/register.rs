@@ -86,7 +86,7 @@ impl Register {
                 Admission::Stale | Admission::Full => continue,
             }
             let value = self.add(key);
-            let outcome = postcard::to_allocvec(&value).expect("a number is encodable");
+            let outcome = postcard::to_vec(&value).expect("a number is encodable");
             self.outcomes.record(&request, Bytes::from(outcome));
             values.push((request, value));
         }

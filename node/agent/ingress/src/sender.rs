@@ -78,6 +78,10 @@ impl Sender {
         }
     }
 
+    #[expect(
+        clippy::result_large_err,
+        reason = "hyper returns the unsent request, which is retried"
+    )]
     pub async fn send(
         &mut self,
         request: Request<Upload>,

@@ -20,7 +20,8 @@ struct Slot;
 impl Slot {
     fn take() -> Option<Slot> {
         let is_free = THREADS.fetch_add(1, Ordering::Relaxed) < limits::REQUESTS;
-        Some(Slot).filter(|_| is_free)
+        // If none is free, the drop of this slot restores the count.
+        is_free.then_some(Slot)
     }
 }
 

@@ -102,7 +102,7 @@ impl BackupBytes {
 
     /// The bytes before the first chunk.
     pub fn head(&self, header: &BackupHeader) -> Bytes {
-        let header = postcard::to_allocvec(header).expect("a header can be encoded");
+        let header = postcard::to_vec(header).expect("a header can be encoded");
         let mut out = BytesMut::with_capacity(32 + header.len());
         out.put_slice(MAGIC);
         let format = match self.level <= FORMAT {

@@ -194,7 +194,7 @@ pub fn snapshots() -> Vec<Vec<u8>> {
             ..Membership::of(&[RaftId(1), RaftId(2), RaftId(3)])
         },
     };
-    let head = postcard::to_allocvec(&head).expect("a head can be encoded");
+    let head = postcard::to_vec(&head).expect("a head can be encoded");
     let mut out = snapshot::MAGIC.to_vec();
     for piece in [&head[..], b"first", b"", &[5; 100]] {
         out.extend(frames::before(piece));

@@ -48,8 +48,7 @@ struct EntryMeta {
 }
 
 fn put<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    let taken = std::mem::take(out);
-    *out = postcard::to_extend(value, taken).expect("memory takes every value");
+    postcard::to_extend(value, out).expect("memory takes every value");
 }
 
 impl Record {

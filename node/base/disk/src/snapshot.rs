@@ -80,7 +80,7 @@ impl<'a> SnapshotFile<'a> {
             term,
             membership: membership.clone(),
         };
-        let head = postcard::to_allocvec(&head).map_err(io::Error::other)?;
+        let head = postcard::to_vec(&head).map_err(io::Error::other)?;
         let mut file = SnapshotFile {
             io,
             directory,

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 /// The least bytes in a chunk, except the last of a file.
-pub const CHUNK_LEAST: u32 = 32 * 1024;
+pub const CHUNK_LEAST: usize = 32 * 1024;
 /// The average bytes in a chunk. A change of the chunk sizes uploads all data again.
-pub const CHUNK_AVERAGE: u32 = 128 * 1024;
+pub const CHUNK_AVERAGE: usize = 128 * 1024;
 /// The most bytes in a chunk. A sender of more is refused.
-pub const CHUNK_MOST: u32 = 512 * 1024;
+pub const CHUNK_MOST: usize = 512 * 1024;
 /// Chunks and files in one upload, about 1 TiB. More: it fails.
 pub const UPLOAD_MESSAGES: usize = 8 * 1024 * 1024;
 /// Bytes in the header of one message. More: the upload fails.

@@ -103,9 +103,9 @@ impl<W: Write> Sender<W> {
 
 impl<W: Write> Write for Sender<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let length = bytes.len().min(CHUNK_MOST as usize);
+        let length = bytes.len().min(CHUNK_MOST);
         self.buffer.extend_from_slice(&bytes[..length]);
-        self.drain(CHUNK_MOST as usize).map(|()| length)
+        self.drain(CHUNK_MOST).map(|()| length)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -167,13 +167,10 @@ impl Repository {
                     continue;
                 }
                 Message::Known(id) => id,
-                Message::Chunk(length) if length <= 2 * CHUNK_MOST => {
+                Message::Chunk(length) if length as usize <= 2 * CHUNK_MOST => {
                     let mut payload = vec![0; length as usize];
                     from.read_exact(&mut payload).map_err(|_| broken())?;
-                    self.add(
-                        Kind::Data,
-                        &zstd::bulk::decompress(&payload, CHUNK_MOST as usize)?,
-                    )?
+                    self.add(Kind::Data, &zstd::bulk::decompress(&payload, CHUNK_MOST)?)?
                 }
                 Message::File(_) | Message::Chunk(_) => {
                     return Err(io::Error::other("the upload is malformed"));

@@ -339,7 +339,7 @@ impl Life {
     }
 
     async fn say(&mut self, message: MasterMessage) -> Result<(), Failure> {
-        let bytes = postcard::to_allocvec(&message).map_err(failed)?;
+        let bytes = postcard::to_vec(&message).map_err(failed)?;
         let mut bytes = vec![Bytes::from(bytes)];
         let written = self.connection.writer.write(&mut bytes).await;
         written.map_err(failed)

@@ -104,7 +104,7 @@ impl Guest {
 /// Encodes commands for the leader.
 pub fn forward(lowest: u64, commands: Vec<Forwarded>) -> Bytes {
     let message = LedgerMessage::Forward { lowest, commands };
-    Bytes::from(postcard::to_allocvec(&message).expect("a message can be encoded"))
+    Bytes::from(postcard::to_vec(&message).expect("a message can be encoded"))
 }
 
 /// The outcomes in a payload, with the counters of their commands.
@@ -294,7 +294,7 @@ pub async fn play_agents_with(
 /// # Errors
 /// The connection breaks.
 pub async fn answer_pings(mut connection: Connection) -> Result<(), Failure> {
-    let ping = postcard::to_allocvec(&MasterMessage::Ping).map_err(failed)?;
+    let ping = postcard::to_vec(&MasterMessage::Ping).map_err(failed)?;
     while let Some(payload) = connection.reader.next().await.map_err(failed)? {
         if *payload == *ping {
             say(&mut connection, &AgentMessage::Pong).await?;
@@ -307,7 +307,7 @@ pub(super) async fn say(
     connection: &mut Connection,
     message: &AgentMessage,
 ) -> Result<(), Failure> {
-    let bytes = Bytes::from(postcard::to_allocvec(message).map_err(failed)?);
+    let bytes = Bytes::from(postcard::to_vec(message).map_err(failed)?);
     connection
         .writer
         .write(&mut vec![bytes])

@@ -173,7 +173,7 @@ async fn live(
     tell: mpsc::Sender<AgentId>,
 ) {
     let mut tell = Some(tell);
-    for turn in first.. {
+    for turn in first..=usize::MAX {
         let at = turn % masters.len();
         let Ok((connection, id)) = agent.open(&masters[at]).await else {
             tokio::time::sleep(AGAIN).await;

@@ -174,11 +174,8 @@ impl Change {
 impl Stage {
     /// Adds a command for services or jobs.
     pub fn push(&mut self, step: &Step) {
-        self.steps.push(
-            postcard::to_allocvec(step)
-                .expect("a step is plain data")
-                .into(),
-        );
+        self.steps
+            .push(postcard::to_vec(step).expect("a step is plain data").into());
     }
 
     /// Its commands, until it starts.

@@ -254,6 +254,13 @@ mod tests {
     }
 
     #[test]
+    fn lenient_syntax_of_released_versions_is_accepted() {
+        assert_eq!(value("c:\n  - 'a\n  b'"), json!({ "c": ["a b"] }));
+        assert_eq!(value("[a, >, |, b]"), json!(["a", ">", "|", "b"]));
+        assert_eq!(value("'\u{1b}[0m'"), json!("\u{1b}[0m"));
+    }
+
+    #[test]
     fn own_keys_and_earlier_sources_win_a_merge() {
         let text = "- &a {x: 1, y: 1}\n- &b {y: 2, z: 2}\n- {x: 3, <<: [*a, *b], '<<': 4}";
         assert_eq!(value(text)[2], json!({ "x": 3, "y": 1, "z": 2, "<<": 4 }));

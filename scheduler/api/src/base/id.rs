@@ -55,21 +55,35 @@ macro_rules! number {
     };
 }
 
-number!(/// Counts a node's starts. It is incremented and synced before the node sends anything. From 1.
-    Generation);
-number!(/// The incarnation of a cluster, incremented by a restore or a forced recovery. From 1.
-    Incarnation);
-number!(/// The session of an agent: incremented by each `SessionOpened`. From 1.
-    Epoch);
-number!(/// A position in the Raft log. From 1; 0 is before the first entry.
-    Index);
-number!(/// A Raft term. From 1.
-    Term);
-number!(/// The identity of a voter, generated with its data directory and never reused. Never 0.
-    RaftId);
-number!(/// Distinguishes launches of one task id: the incarnation in the upper 16 bits, below it a counter of
+number!(
+    /// Counts a node's starts. It is incremented and synced before the node sends anything. From 1.
+    Generation
+);
+number!(
+    /// The incarnation of a cluster, incremented by a restore or a forced recovery. From 1.
+    Incarnation
+);
+number!(
+    /// The session of an agent: incremented by each `SessionOpened`. From 1.
+    Epoch
+);
+number!(
+    /// A position in the Raft log. From 1; 0 is before the first entry.
+    Index
+);
+number!(
+    /// A Raft term. From 1.
+    Term
+);
+number!(
+    /// The identity of a voter, generated with its data directory and never reused. Never 0.
+    RaftId
+);
+number!(
+    /// Distinguishes launches of one task id: the incarnation in the upper 16 bits, below it a counter of
     /// launches. Never reused.
-    LaunchIndex);
+    LaunchIndex
+);
 
 macro_rules! bits {
     ($(#[$doc:meta])* $name:ident) => {
@@ -107,10 +121,14 @@ macro_rules! bits {
     };
 }
 
-bits!(/// The identity of a node: 128 random bits, generated with its data directory.
-    NodeId);
-bits!(/// The identity of a cluster: generated at bootstrap.
-    ClusterId);
+bits!(
+    /// The identity of a node: 128 random bits, generated with its data directory.
+    NodeId
+);
+bits!(
+    /// The identity of a cluster: generated at bootstrap.
+    ClusterId
+);
 
 /// Writes 128 bits in the form of a UUID.
 fn write_uuid(f: &mut fmt::Formatter<'_>, bits: u128) -> fmt::Result {
@@ -203,10 +221,16 @@ macro_rules! assigned {
     };
 }
 
-assigned!(/// An agent, as the ledger knows it: `<origin>-S<n>`.
-    AgentId, "S");
-assigned!(/// An offer: `<origin>-O<n>`.
-    OfferId, "O");
+assigned!(
+    /// An agent, as the ledger knows it: `<origin>-S<n>`.
+    AgentId,
+    "S"
+);
+assigned!(
+    /// An offer: `<origin>-O<n>`.
+    OfferId,
+    "O"
+);
 
 macro_rules! text {
     ($(#[$doc:meta])* $name:ident, $kind:literal, $check:path $(, #[$read:meta])?) => {
@@ -356,16 +380,36 @@ fn check_principal(kind: &'static str, text: &str) -> Result<(), IdError> {
 
 text!(/// A framework: assigned by the ledger as `<origin>-<4 digits>`, or chosen by the framework.
     FrameworkId, "FrameworkID", check_id, #[serde(deserialize_with = "crate::text::framework")]);
-text!(/// A task's id, chosen by its framework; it may be used again once its task has ended.
-    TaskId, "TaskID", check_id);
-text!(/// An executor's id, chosen by its framework; unique per agent.
-    ExecutorId, "ExecutorID", check_id);
-text!(/// The role to which resources are allocated.
-    Role, "role", check_role);
-text!(/// The identity of a caller.
-    Principal, "principal", check_principal);
-text!(/// A node's name: unique among live nodes.
-    Name, "name", check_name);
+text!(
+    /// A task's id, chosen by its framework; it may be used again once its task has ended.
+    TaskId,
+    "TaskID",
+    check_id
+);
+text!(
+    /// An executor's id, chosen by its framework; unique per agent.
+    ExecutorId,
+    "ExecutorID",
+    check_id
+);
+text!(
+    /// The role to which resources are allocated.
+    Role,
+    "role",
+    check_role
+);
+text!(
+    /// The identity of a caller.
+    Principal,
+    "principal",
+    check_principal
+);
+text!(
+    /// A node's name: unique among live nodes.
+    Name,
+    "name",
+    check_name
+);
 
 /// Separates an executor's id from its agent's. It is invalid in the ids that frameworks choose.
 const EXECUTOR_SEPARATOR: char = '/';

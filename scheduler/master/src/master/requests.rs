@@ -414,7 +414,7 @@ fn locate_task(
         let assignment = &found.row.assignment;
         return Some((assignment.agent, assignment.process()));
     }
-    let own = Some(task).filter(|_| *framework == jobs_framework());
+    let own = (*framework == jobs_framework()).then_some(task);
     if let Some((agent, launch)) = own.and_then(|task| state.jobs.whereabouts(task)) {
         // The agent started this run without a master.
         let key = TaskKey {

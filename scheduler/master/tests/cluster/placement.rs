@@ -127,7 +127,7 @@ fn the_definition_of_many_instances_is_logged_once() {
     let mut by_agent: BTreeMap<AgentId, Vec<Launch>> = BTreeMap::new();
     let mut whole = 0;
     for task in tasks {
-        whole += postcard::to_allocvec(&task.spec).unwrap().len();
+        whole += postcard::to_vec(&task.spec).unwrap().len();
         by_agent.entry(task.agent).or_default().push(Launch::Task {
             agent: AgentName::Id(task.agent),
             spec: Arc::clone(&task.spec),

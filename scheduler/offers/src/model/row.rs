@@ -553,7 +553,7 @@ mod tests {
         assert!(size_of::<Assignment>() + 16 <= 160);
         assert!(size_of::<TaskSpec>() + 16 <= 224);
         let read = |spec: &TaskSpec| -> TaskSpec {
-            let bytes = postcard::to_allocvec(spec).unwrap();
+            let bytes = postcard::to_vec(spec).unwrap();
             postcard::from_bytes(&bytes).unwrap()
         };
         for text in ["cpus:1;mem:32", "cpus:1;mem:32;ports:[1-2]", "cpus:2"] {

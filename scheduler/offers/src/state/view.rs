@@ -55,10 +55,7 @@ impl View for Offers {
         if used.is_empty() {
             return None;
         }
-        let info: &FrameworkInfo = match self.frameworks.completed().get(id) {
-            Some(row) => &row.info,
-            None => return None,
-        };
+        let info: &FrameworkInfo = &self.frameworks.completed().get(id)?.info;
         Some(FrameworkView {
             info,
             suppressed: &NO_ROLES,

@@ -223,8 +223,7 @@ fn config(spec: &ServiceSpec, service: &Service, mut hooks: Extension) -> u64 {
         dependencies,
         restarts.offline,
     );
-    let bytes =
-        postcard::to_allocvec(&(tasks, policies, &service.labels, json!(hooks).to_string()));
+    let bytes = postcard::to_vec(&(tasks, policies, &service.labels, json!(hooks).to_string()));
     xxhash_rust::xxh3::xxh3_64(&bytes.expect("a service is plain data"))
 }
 

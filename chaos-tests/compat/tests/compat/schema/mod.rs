@@ -186,7 +186,8 @@ fn extends(current: &str, released: &str) -> bool {
 fn is_same_fallback(current: &str, released: &str) -> bool {
     fn parts(line: &str) -> Option<(&str, &str)> {
         let (head, variant) = line.strip_suffix(" #[serde(untagged)]")?.split_once(": ")?;
-        Some((head.rsplit_once(' ')?.0, variant)).filter(|_| head.contains("#[serde(tag="))
+        head.contains("#[serde(tag=")
+            .then_some((head.rsplit_once(' ')?.0, variant))
     }
     parts(released).is_some_and(|old| parts(current) == Some(old))
 }

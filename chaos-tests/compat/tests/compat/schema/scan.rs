@@ -114,7 +114,7 @@ impl Visit<'_> for Scanner {
 
     fn visit_item_impl(&mut self, item: &syn::ItemImpl) {
         let owner = text(&item.self_ty);
-        let name = item.trait_.as_ref().map(|(_, path, _)| text(path));
+        let name = item.trait_.as_ref().map(|(path, _)| text(path));
         let name = name.unwrap_or_default();
         let kind = match name.split('<').next() {
             // A `Row` with a body defines what the state hash covers.

@@ -13,7 +13,7 @@ pub enum FrameError {
     #[error("a frame of {0} bytes is longer than the {limit} allowed", limit = limits::FRAME_BYTES)]
     TooLong(usize),
     #[error("cannot decode a frame: {0}")]
-    Malformed(postcard::Error),
+    Malformed(postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>),
 }
 
 /// Encodes a message with its length prefix.
@@ -21,7 +21,8 @@ pub enum FrameError {
 /// # Errors
 /// [`FrameError::TooLong`] if it exceeds the limit.
 pub fn frame<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
-    let mut bytes = postcard::to_extend(message, vec![0; 4]).map_err(FrameError::Malformed)?;
+    let mut bytes = vec![0; 4];
+    postcard::to_extend(message, &mut bytes).expect("a message is always encodable");
     let length = bytes.len() - 4;
     if length > limits::FRAME_BYTES {
         return Err(FrameError::TooLong(length));

@@ -107,19 +107,23 @@ const CONFIRMATION: SealFlags = SealFlags::WRITE;
 
 impl State {
     fn encode(&self) -> Vec<u8> {
-        let head = match self.relays.is_empty() {
-            true => Ok(MAGIC.to_vec()),
-            false => postcard::to_extend(&self.relays, MAGIC_RELAYS.to_vec()),
-        };
-        let mut bytes = head.and_then(|head| postcard::to_extend(self, head));
-        if !self.terminations.is_empty() {
-            bytes = bytes.and_then(|bytes| postcard::to_extend(&self.terminations, bytes));
-        }
+        const ENCODABLE: &str = "a state is always encodable";
+        let mut bytes = Vec::new();
         if !self.leases.is_empty() {
-            let head = postcard::to_extend(&self.leases, MAGIC_LEASES.to_vec());
-            bytes = head.and_then(|head| Ok([head, bytes?].concat()));
+            bytes.extend(MAGIC_LEASES);
+            postcard::to_extend(&self.leases, &mut bytes).expect(ENCODABLE);
         }
-        bytes.expect("a state is always encodable")
+        if self.relays.is_empty() {
+            bytes.extend(MAGIC);
+        } else {
+            bytes.extend(MAGIC_RELAYS);
+            postcard::to_extend(&self.relays, &mut bytes).expect(ENCODABLE);
+        }
+        postcard::to_extend(self, &mut bytes).expect(ENCODABLE);
+        if !self.terminations.is_empty() {
+            postcard::to_extend(&self.terminations, &mut bytes).expect(ENCODABLE);
+        }
+        bytes
     }
 
     fn decode(bytes: &[u8]) -> io::Result<State> {

@@ -105,7 +105,7 @@ impl Relays {
             logs: paths.iter().map(|path| LogFile::new(path, spec)).collect(),
             stop_signal: runtime.stop_signal,
         };
-        let bytes = postcard::to_extend(&manifest, Vec::new()).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(&manifest).map_err(io::Error::other)?;
         let number = self.relays.last_key_value().map_or(0, |(last, _)| last + 1);
         self.insert(number, manifest);
         fs::create_dir_all(&self.dir)?;

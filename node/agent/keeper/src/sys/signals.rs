@@ -49,7 +49,9 @@ fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
 pub(crate) fn contains_term(bytes: &[u8]) -> bool {
     // Each record starts with `ssi_signo`, in native byte order.
     bytes
-        .chunks_exact(size_of::<libc::signalfd_siginfo>())
+        .as_chunks::<{ size_of::<libc::signalfd_siginfo>() }>()
+        .0
+        .iter()
         .filter_map(|record| record.first_chunk::<4>())
         .any(|number| u32::from_ne_bytes(*number) == libc::SIGTERM as u32)
 }

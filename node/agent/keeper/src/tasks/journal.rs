@@ -157,7 +157,8 @@ impl Journal {
 }
 
 pub(crate) fn encode(record: &Record) -> Vec<u8> {
-    let mut bytes = postcard::to_extend(record, vec![0; 8]).expect("a record is always encodable");
+    let mut bytes = vec![0; 8];
+    postcard::to_extend(record, &mut bytes).expect("a record is always encodable");
     let length = u32::try_from(bytes.len() - 8).expect("a record is short");
     let sum = crc32fast::hash(&bytes[8..]);
     bytes[..4].copy_from_slice(&length.to_le_bytes());

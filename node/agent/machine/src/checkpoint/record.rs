@@ -127,11 +127,13 @@ pub enum Record {
 /// Why bytes are not a record. The log is damaged or of a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("a checkpoint record cannot be read: {0}")]
-pub struct RecordError(postcard::Error);
+pub struct RecordError(
+    postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>,
+);
 
 impl Record {
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("a record is always encodable")
+        postcard::to_vec(self).expect("a record is always encodable")
     }
 
     /// Whether the record needs a prompt sync. Others may wait for the next urgent one: if a crash loses them, a master
@@ -172,11 +174,6 @@ impl Record {
     /// # Errors
     /// [`RecordError`] unless the bytes are exactly one record.
     pub fn decode(bytes: &[u8]) -> Result<Record, RecordError> {
-        let (record, rest) = postcard::take_from_bytes(bytes).map_err(RecordError)?;
-        if rest.is_empty() {
-            Ok(record)
-        } else {
-            Err(RecordError(postcard::Error::DeserializeBadEncoding))
-        }
+        postcard::from_bytes_exact(bytes).map_err(RecordError)
     }
 }

@@ -106,7 +106,7 @@ impl Connections {
     #[must_use]
     pub fn send(&mut self, connection: ConnectionId, message: &AgentMessage) -> Option<Input> {
         let writer = self.writers.get(&connection)?;
-        let bytes = postcard::to_allocvec(message).expect("a message is always encodable");
+        let bytes = postcard::to_vec(message).expect("a message is always encodable");
         let mut bytes = Bytes::from(bytes);
         if matches!(message, AgentMessage::Words(_)) {
             // Framework messages are best effort, and are dropped if the backlog is full.

@@ -132,7 +132,7 @@ impl Agent {
                 return Ok(());
             };
             if let Some(reply) = self.handle(postcard::from_bytes(&payload).map_err(failed)?) {
-                replies.push(Bytes::from(postcard::to_allocvec(&reply).map_err(failed)?));
+                replies.push(Bytes::from(postcard::to_vec(&reply).map_err(failed)?));
             }
         }
     }

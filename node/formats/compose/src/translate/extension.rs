@@ -16,7 +16,7 @@ pub(super) fn of(
     report: &mut Report,
 ) -> Option<Node> {
     let mut keys = table(service.position);
-    let shared = Some(&project.root).filter(|_| names::main(project, name) == name);
+    let shared = (names::main(project, name) == name).then_some(&project.root);
     for block in shared
         .into_iter()
         .chain([service])

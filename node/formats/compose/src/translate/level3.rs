@@ -16,7 +16,7 @@ const IMAGE_VOLUMES: [(&str, &str); 3] = [
 
 /// The data directory of a well-known database server. With another command, its image is usually a client.
 pub(super) fn image_volume(service: &Service<'_>) -> Option<&'static str> {
-    let written = Some(service.written).filter(|_| service.rules == Rules::Level3)?;
+    let written = (service.rules == Rules::Level3).then_some(service.written)?;
     let image = written
         .str("image")
         .rsplit('/')

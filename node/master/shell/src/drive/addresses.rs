@@ -146,7 +146,7 @@ impl Addresses {
         let (purpose, payload) = match message {
             PeerMessage::Raft(message) => (Purpose::Raft, message.to_bytes()),
             PeerMessage::Ledger(message) => {
-                let bytes = postcard::to_allocvec(message).expect("a message can be encoded");
+                let bytes = postcard::to_vec(message).expect("a message can be encoded");
                 (Purpose::Forward, Bytes::from(bytes))
             }
         };

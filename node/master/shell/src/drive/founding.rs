@@ -273,7 +273,7 @@ async fn listen(mut connection: Connection, told: mpsc::Sender<(RaftId, Bootstra
 
 /// Writes the promise file: a CRC-32, then the encoded promise.
 fn write(path: &Path, promise: &Promise) -> std::io::Result<()> {
-    let body = postcard::to_allocvec(promise).expect("a promise can be encoded");
+    let body = postcard::to_vec(promise).expect("a promise can be encoded");
     let check = crc32fast::hash(&body).to_le_bytes();
     atomic_write(path, &[&check[..], &body].concat())
 }

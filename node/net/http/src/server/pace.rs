@@ -172,7 +172,7 @@ impl Pace {
         let next = self.packed(phase);
         let turned = self
             .state
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |state| {
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |state| {
                 (self.unpacked(state).0 != Phase::Evicted).then_some(next)
             });
         turned.is_ok()

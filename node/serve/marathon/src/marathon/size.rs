@@ -49,8 +49,7 @@ impl Size {
             )));
         }
         // A string that a spec shares is encoded once per use, so the encoding can be far longer than the definition.
-        self.encoded +=
-            postcard::experimental::serialized_size(spec).expect("a spec is serializable");
+        self.encoded += postcard::serialized_size(spec).expect("a spec is serializable");
         match self.encoded > ASKED_BYTES {
             true => Err(too_large(&Refused::TooLarge.to_string())),
             false => Ok(()),

@@ -242,7 +242,7 @@ fn placed(state: &State, task: &Assignment, reports: &[Report], time: Timestamp)
     let (key, last) = (&task.key, reports.last());
     let agent = state.offers.agent(task.agent);
     let end = last.filter(|report| report.state.is_terminal());
-    let of_framework = |framework| Some(key.task.as_str()).filter(|_| key.framework == framework);
+    let of_framework = |framework| (key.framework == framework).then_some(key.task.as_str());
     let service = of_framework(services_framework()).and_then(ServiceId::of_task);
     let standby = task.spec.site_task().filter(|own| own.is_standby);
     let run = of_framework(jobs_framework()).and_then(JobRunId::parse);

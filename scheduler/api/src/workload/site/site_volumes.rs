@@ -165,7 +165,7 @@ impl VolumeGeneration {
 impl PlannedVolume {
     /// Describes a volume of a subject.
     pub fn new(subject: String, volume: &OwnedVolume) -> PlannedVolume {
-        let volume = postcard::to_extend(volume, Vec::new()).expect("a volume is plain data");
+        let volume = postcard::to_vec(volume).expect("a volume is plain data");
         PlannedVolume { subject, volume }
     }
 }

@@ -107,13 +107,13 @@ mod tests {
 
     #[test]
     fn equal_lists_share_memory_until_one_changes() {
-        let bytes = postcard::to_allocvec(&vec![Demand::NoNetwork]).unwrap();
+        let bytes = postcard::to_vec(&vec![Demand::NoNetwork]).unwrap();
         let decode = || postcard::from_bytes::<Demands>(&bytes).unwrap();
         let (first, mut second) = (decode(), decode());
         assert_eq!(first.as_ptr(), second.as_ptr());
         second.push(Demand::Apart);
         assert_eq!(*second, [Demand::NoNetwork, Demand::Apart]);
-        assert_eq!(postcard::to_allocvec(&first).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&first).unwrap(), bytes);
         assert_eq!(decode(), first);
     }
 }

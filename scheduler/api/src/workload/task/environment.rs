@@ -200,7 +200,7 @@ mod tests {
     use crate::Prng;
 
     fn decoded(variables: &[(&str, &str)]) -> Environment {
-        postcard::from_bytes(&postcard::to_allocvec(variables).unwrap()).unwrap()
+        postcard::from_bytes(&postcard::to_vec(variables).unwrap()).unwrap()
     }
 
     #[test]
@@ -227,10 +227,7 @@ mod tests {
             let variables = Vec::from_iter(variables);
             let environment = decoded(&variables);
             assert_eq!(Vec::from_iter(environment.iter()), variables);
-            assert_eq!(
-                postcard::to_allocvec(&environment),
-                postcard::to_allocvec(&variables)
-            );
+            assert_eq!(postcard::to_vec(&environment), postcard::to_vec(&variables));
             if let Some(diff) = environment.diff(&previous) {
                 assert_eq!(previous.patched(&diff), environment);
                 patches += 1;

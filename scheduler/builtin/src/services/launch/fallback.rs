@@ -96,7 +96,7 @@ pub(crate) fn launch(
         match &previous {
             Ok(all) => {
                 let (old, is_delayed) = (all.get(at)?, fallback.delay_ms > 0);
-                fallback.previous = postcard::to_allocvec(old).ok()?.into();
+                fallback.previous = postcard::to_vec(old).ok()?.into();
                 // The previous version can reuse the task's files only if the URIs match and the task has fetched
                 // them. A task that waits for its restart backoff has not.
                 fallback.has_own_files =

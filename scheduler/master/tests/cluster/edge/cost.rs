@@ -94,7 +94,7 @@ impl Shop {
         {
             assert!(!matches!(message, MasterMessage::SitePlan { .. }));
             if let MasterMessage::SitePlanUpdate { update, .. } = &message {
-                bytes += postcard::to_allocvec(&message).unwrap().len();
+                bytes += postcard::to_vec(&message).unwrap().len();
                 table.apply(&Update::decode(&update[..]).unwrap()).unwrap();
                 plans.extend(Plan::parse(table.bytes()));
             }

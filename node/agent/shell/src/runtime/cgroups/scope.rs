@@ -213,7 +213,9 @@ pub fn detach(process: u32) {
 /// Keeps this agent's scope up to date, if it has one.
 pub(crate) async fn maintain() -> Infallible {
     let Some(scope) = Scope::own() else {
-        return std::future::pending().await;
+        loop {
+            std::future::pending::<()>().await;
+        }
     };
     let mut has_failed = false;
     loop {

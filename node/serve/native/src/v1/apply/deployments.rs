@@ -163,7 +163,10 @@ impl Planner {
             true => batches(
                 &all,
                 |(change, service)| {
-                    Some((change.service.as_str(), *service)).filter(|_| request.indexes.is_none())
+                    request
+                        .indexes
+                        .is_none()
+                        .then_some((change.service.as_str(), *service))
                 },
                 is_job,
             ),

@@ -175,7 +175,7 @@ impl Planner {
     pub fn stage(&self, steps: Vec<Step>) -> Result<Staged, (usize, Refused)> {
         let mut bytes = 0;
         for (position, step) in steps.iter().enumerate() {
-            bytes += postcard::experimental::serialized_size(step).expect("a step is plain data");
+            bytes += postcard::serialized_size(step).expect("a step is plain data");
             if bytes > ASKED_BYTES {
                 return Err((position, Refused::TooLarge));
             }

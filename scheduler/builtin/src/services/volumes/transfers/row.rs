@@ -221,7 +221,7 @@ impl VolumeCopy {
                 .agent(agent)
                 .map(|it| it.name.to_string())
                 .unwrap_or_default(),
-            volumes: postcard::to_extend(volumes, Vec::new()).expect("volumes are plain data"),
+            volumes: postcard::to_vec(volumes).expect("volumes are plain data"),
             is_lost: false,
             has_diverged: false,
         }
