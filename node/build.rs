@@ -25,8 +25,8 @@ fn main() {
     // The script slows linking down, so only `dist` uses it. Cargo names a custom profile only in OUT_DIR.
     let is_dist = Path::new(&said("OUT_DIR"))
         .ancestors()
-        .nth(3)
-        .is_some_and(|profile| profile.ends_with("dist"));
+        .find(|it| it.ends_with("build"))
+        .is_some_and(|it| it.ends_with("dist/build"));
     if is_dist && (has_lld || is_told) && flags.contains("mangling-version=v0") {
         let folder = said("CARGO_MANIFEST_DIR");
         println!("cargo::rustc-link-arg-bins=-T{folder}/{SCRIPT}");

@@ -11,11 +11,8 @@ use super::Items;
 /// A command for `SHOAL_BIN`, or for the binary built with this test's profile. It ignores the user's
 /// Shoal settings and has no usable API address.
 pub fn shoal() -> Command {
-    let built = env::current_exe().unwrap();
-    let built = built.ancestors().nth(2).unwrap().join("shoal");
-    let binary = env::var_os("SHOAL_BIN").map_or(built, PathBuf::from);
-    let hint = "run `cargo build --bin shoal` with this profile, or set SHOAL_BIN";
-    assert!(binary.exists(), "{} is missing: {hint}", binary.display());
+    let binary = env::var_os("SHOAL_BIN").map_or_else(shoal_fixture::machine::shoal, PathBuf::from);
+    assert!(binary.exists(), "{} is missing", binary.display());
     let mut command = Command::new(binary.canonicalize().unwrap());
     command.env_clear().stdin(Stdio::null());
     command.envs(env::vars_os().filter(|(name, _)| name == "PATH" || name == "TMPDIR"));
