@@ -116,6 +116,11 @@ impl Session {
         }
         let before = std::mem::replace(&mut self.masters, masters);
         (self.next, self.failures) = (0, 0);
+        // A dead master costs a remote agent a long timeout, which a new list must not make it pay twice in a row.
+        if let Some(attempt) = self.attempt.as_ref().filter(|_| self.is_remote) {
+            let at = self.masters.iter().position(|it| *it == attempt.to);
+            self.next = at.map_or(0, |at| at + 1);
+        }
         self.dial(io);
         // A master that froze or lost power does not break the connection, and the silence timeout is slow.
         let has_left = |at| before.contains(at) && !self.masters.contains(at);

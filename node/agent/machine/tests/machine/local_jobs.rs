@@ -65,8 +65,8 @@ fn calendar(_: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
     }
 }
 
-fn machine(now: Instant, generation: u64, boot: u128, records: Vec<Record>) -> Agent {
-    let config = Config {
+pub(super) fn config(generation: u64, boot: u128) -> Config {
+    Config {
         info: AgentInfo {
             node: NodeId(5),
             name: Name::new("n5").unwrap(),
@@ -81,8 +81,11 @@ fn machine(now: Instant, generation: u64, boot: u128, records: Vec<Record>) -> A
         lends: None,
         bugs: Bugs::NONE,
         calendar,
-    };
-    Agent::new(now, config, &Recovered { records })
+    }
+}
+
+fn machine(now: Instant, generation: u64, boot: u128, records: Vec<Record>) -> Agent {
+    Agent::new(now, config(generation, boot), &Recovered { records })
 }
 
 fn job(retries: u32) -> JobSpec {

@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod local_jobs;
+mod remote;
 mod script;
 mod standbys;
 mod tombstones;
