@@ -171,7 +171,7 @@ impl App {
     /// Parses a document that is one app, including its id.
     ///
     /// # Errors
-    /// As for [`read`], or the id is missing or invalid.
+    /// As for [`App::read`], or the id is missing or invalid.
     pub fn read_named(given: &Map<String, Value>) -> Result<App, Problem> {
         App::read(own_id(given)?, given, "")
     }

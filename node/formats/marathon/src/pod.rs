@@ -67,7 +67,7 @@ impl App {
     /// Parses a document that is one pod, including its id.
     ///
     /// # Errors
-    /// As for [`read_pod`], or the id is missing or invalid.
+    /// As for [`App::read_pod`], or the id is missing or invalid.
     pub fn read_named_pod(given: &Map<String, Value>) -> Result<App, Problem> {
         App::read_pod(own_id(given)?, given, "")
     }

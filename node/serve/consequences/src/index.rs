@@ -87,7 +87,7 @@ impl Link {
     }
 }
 
-/// The workloads of each [`Link`]. It is a cache outside the ledger, and a clone is cheap.
+/// The workloads of each `Link`. It is a cache outside the ledger, and a clone is cheap.
 ///
 /// # Invariants
 /// - `by_link` has exactly the pairs in `by_id`;

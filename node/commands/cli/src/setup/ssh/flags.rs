@@ -12,6 +12,10 @@ const FORWARDED: &str =
 
 /// The machines, and the files to install on them.
 #[derive(Clone, Debug, Default, Args)]
+#[expect(
+    rustdoc::broken_intra_doc_links,
+    reason = "the comments are help texts"
+)]
 pub struct SshFlags {
     /// Set up this machine instead, with your ssh and its sudo: [USER@]HOST or ssh://HOST:PORT. `join` takes several, separated by commas
     #[arg(long, value_name = "DESTINATION", value_delimiter = ',', value_parser = destination, conflicts_with_all = ["dir", "config", "foreground"])]

@@ -1,7 +1,7 @@
 //! `shoal mesos-gateway`: a master to the schedulers on its machine, and a v1 client to the real masters.
 //!
 //! This file decides which messages may use the gateway's token. A driver must run as the configured user and pass
-//! CRAM-MD5. Its session then accepts messages only on the connection that subscribed. [`relay`] serves and checks
+//! CRAM-MD5. Its session then accepts messages only on the connection that subscribed. `relay` serves and checks
 //! HTTP schedulers.
 
 mod framework;
