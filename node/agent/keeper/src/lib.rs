@@ -56,6 +56,7 @@ pub use sys::mount::unshare_cgroups;
 pub use sys::procfs::BootId;
 pub use sys::program::read_only;
 pub use sys::signals::defer_term;
+pub use sys::tag::lock_limit;
 pub use sys::tcp_info::TcpSilence;
 pub use tasks::census::terminate_behind_init;
 

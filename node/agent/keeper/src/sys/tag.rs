@@ -29,10 +29,7 @@ impl Tag {
 
     /// The tag of a process, if it has one.
     pub fn of_process(pid: u32) -> Option<Tag> {
-        let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
-        let (_, values) = limits.split_once("Max file locks")?;
-        let soft: u64 = values.split_whitespace().next()?.parse().ok()?;
-        (soft & BASE != 0).then_some(Tag(soft))
+        lock_limit(pid).filter(|soft| soft & BASE != 0).map(Tag)
     }
 
     /// Tags the calling process as the first one of its task. It makes only system calls.
@@ -45,4 +42,11 @@ impl Tag {
         // Under a lower hard limit the task stays untagged, and its session and environment identify it.
         let _untagged = setrlimit(Resource::Locks, limit);
     }
+}
+
+/// The soft limit `RLIMIT_LOCKS` of a process. `None` if it is unlimited, or if the process does not exist.
+pub fn lock_limit(pid: u32) -> Option<u64> {
+    let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
+    let (_, values) = limits.split_once("Max file locks")?;
+    values.split_whitespace().next()?.parse().ok()
 }

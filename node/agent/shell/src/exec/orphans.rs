@@ -72,12 +72,7 @@ impl Mark {
     }
 
     fn is_on(self, process: u32, stat: &Stat) -> bool {
-        let soft_limit = || {
-            let limits = fs::read_to_string(format!("/proc/{process}/limits")).ok()?;
-            let (_, values) = limits.split_once("Max file locks")?;
-            values.split_whitespace().next()?.parse().ok()
-        };
-        stat.started >= self.since && soft_limit() == Some(self.value)
+        stat.started >= self.since && shoal_keeper::lock_limit(process) == Some(self.value)
     }
 }
 
