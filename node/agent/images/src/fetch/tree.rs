@@ -114,6 +114,10 @@ impl<'a> SandboxWriter<'a> {
     /// As [`SandboxWriter::entry`] for both names, or disk IO failed.
     pub fn hard_link(&self, name: &Path, target: &Path) -> io::Result<()> {
         let target = self.entry(target)?;
+        // GNU tar writes a file that is listed twice as a link to itself.
+        if target.kind()?.is_some() && target.is_same(&self.entry(name)?)? {
+            return Ok(());
+        }
         self.free_entry(name)?.create_hard_link(&target)
     }
 
