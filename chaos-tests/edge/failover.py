@@ -8,9 +8,10 @@ import sys
 import time
 from pathlib import Path
 
+from disaster import destroy, recover
 from hosts import Cluster, Host, isolate
 from images import IMAGES, POSTGRES, save
-from offsite import Bucket, destroy, recover, set_target
+from offsite import CREDENTIALS, Bucket, set_target
 from sites import Site
 from testbed import CheckError, check, step, until, workspace
 from truth import Truth
@@ -122,7 +123,7 @@ class Shop:
         key, backed_up = set_target(self.cluster, bucket), time.monotonic()
         self.cluster.shoal("backup", "run")
         destroy(self.cluster, [self.site])
-        recover(self.cluster, [self.site], bucket, key)
+        recover(self.cluster, [self.site], bucket.target, key, CREDENTIALS)
         check(all(moment > backed_up for moment in self.lost().values()), "the backup lacks sales")
         until("the shop sells again", self.sell)
         until("a standby is ready", lambda: "1/1 idle" in self.cluster.shoal("site", "status", "shop-1"), pause=1)

@@ -1,6 +1,6 @@
 """Off-site backups to MinIO through errors, paged listings and damage, and recovery from the loss of every machine.
 
-Usage: offsite.py SHOAL. Needs root. Other scenarios import `Bucket`, `set_target`, `destroy` and `recover`.
+Usage: offsite.py SHOAL. Needs root. Other scenarios import `Bucket` and `set_target`.
 """
 
 import base64
@@ -9,7 +9,6 @@ import http.client
 import json
 import os
 import re
-import shutil
 import sys
 import threading
 from collections.abc import Sequence
@@ -18,6 +17,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Self
 
+from disaster import destroy, recover, recovery_key
 from hosts import LAN_ADDRESS, Cluster, Host, isolate, run
 from images import Image, save
 from sites import Site
@@ -131,32 +131,7 @@ class Bucket:
 def set_target(cluster: Cluster, bucket: Bucket, *flags: str) -> str:
     """Starts the backups, and returns the recovery key."""
     run(cluster.binary, "backup", "set", bucket.target, *flags, env=cluster.environment | CREDENTIALS)
-    return str(re.findall(r"shoal_recovery_\S+", (cluster.hosts[0].directory / "recovery.key").read_text())[0])
-
-
-def destroy(cluster: Cluster, sites: Sequence[Site]) -> None:
-    """Replaces every machine with an empty one of the same name and address."""
-    hosts = [*cluster.hosts, *(box for site in sites for box in site.boxes)]
-    for host in hosts:
-        host.power_off()
-    for host in hosts:
-        shutil.rmtree(host.directory)
-        host.log.rename(host.log.with_suffix(".destroyed.log"))
-        host.log.touch()
-        host.power_on()
-
-
-def recover(cluster: Cluster, sites: Sequence[Site], bucket: Bucket, key: str) -> None:
-    """Restores one master, joins the boxes with a new token for each site, and restores their data."""
-    master, file = cluster.hosts[0], cluster.directory / "recovery.key"
-    file.write_text(key)
-    master.environment |= CREDENTIALS
-    master.enrol("master", "restore", bucket.target, "--recovery-key", str(file), "--all-machines-lost")
-    cluster.masters = [master]
-    until("the restored master answers", lambda: cluster.context_file.exists() and cluster.shoal("agents") is not None, 180)
-    for site in sites:
-        site.join()
-    print(cluster.shoal("backup", "restore"), end="")
+    return recovery_key(cluster)
 
 
 def conditions(cluster: Cluster) -> set[str]:
@@ -225,7 +200,7 @@ def lose_everything(cluster: Cluster, site: Site, bucket: Bucket, key: str) -> N
     table = files(site.boxes, "table")[0].read_bytes()
     destroy(cluster, [site])
     bucket.fail_every, bucket.writes = 7, []
-    recover(cluster, [site], bucket, key)
+    recover(cluster, [site], bucket.target, key, CREDENTIALS)
     until_second_line(site, "rows", "sesame\n")
     until_second_line(site, "starts", "start\n")
     check(files(site.boxes, "table")[0].read_bytes() == table, "the restored table differs")
