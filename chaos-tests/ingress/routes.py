@@ -131,7 +131,7 @@ def basic_authentication(cluster: Cluster, client: Client) -> None:
     cluster.apply(web(BASIC), "--wait")
     until_status(cluster, "secret /shop/users does not exist")
     set_users(cluster, "ann:first")
-    until_status(cluster, "htpasswd -B")
+    until_status(cluster, "is not the output of `htpasswd`")
     client.expect(503, "a.test/app", "-u", "ann:first")
     set_users(cluster, USERS[0])
     client.expect(200, "a.test/app", "-u", "ann:first")
