@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http_body_util::Full;
 use shoal_api::private_network::{self, Membership, PrivateNetworks};
+use shoal_api::service::ServiceSpec;
 use shoal_api::{AgentId, Feature, HostPort, InstanceId, ServiceId};
 use shoal_builtin::services::{Path, ServiceRow};
 use shoal_client::copy::Order;
@@ -173,14 +174,17 @@ fn private_targets(probe: &Probe, row: &ServiceRow) -> Option<Vec<(AgentId, Targ
 /// Connected agents that run an instance in one of a service's networks. Those of other services come first.
 fn neighbours(state: &State, service: u64, own: &PrivateNetworks) -> Vec<AgentId> {
     let is_shared = |it: &Membership| own.networks.iter().any(|own| own.name == it.name);
+    let is_member = |spec: &ServiceSpec| {
+        (spec.private_networks()).is_some_and(|it| it.networks.iter().any(is_shared))
+    };
     let rows = state.services.services().map(|(_, row)| row);
-    let mut rows = Vec::from_iter(rows.filter(|row| {
-        (row.spec.private_networks()).is_some_and(|it| it.networks.iter().any(is_shared))
-    }));
+    let mut rows = Vec::from_iter(rows.filter(|row| is_member(&row.spec)));
     rows.sort_by_key(|it| it.number == service);
-    let instances = rows
-        .iter()
-        .flat_map(|it| state.services.instances_of(it.number));
+    // An update can change the networks, as a move into a site does. The old instances are then in other ones.
+    let instances = rows.iter().flat_map(|row| {
+        let all = state.services.instances_of(row.number);
+        all.filter(|(_, it)| is_member(row.goal.definition(it.configured)))
+    });
     let routed = instances.filter_map(|(_, it)| it.placed()).filter(|it| {
         let agent = state.offers.agent(it.agent);
         it.serves()
