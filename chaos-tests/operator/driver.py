@@ -186,7 +186,7 @@ class Operator:
         self.judges.excused |= self.lack_of_room(project, announcements)
         self.expect(after, before)
         # A change that is expected to get stuck is not awaited for long.
-        is_doomed = may_fail and any(harm.kind in (Kind.STALE, Kind.NEIGHBOUR) for it in announcements for harm in it.harms)
+        is_doomed = may_fail and any(it.blocks_deployment for it in announcements)
         wait = "" if verb in ("gone", "cluster", "secret", "ingress") else "--wait --timeout 20" if is_doomed else WAIT
         done = self.terminal.run(f"{line} {wait}", name)
         if document.get("refusal") or not preview and done.returncode and state == self.state():
@@ -215,7 +215,9 @@ class Operator:
         if done.returncode:
             require(may_fail, Judge.TRUTH, "a command fails without a cause", done.stderr)
             is_flawed = project and any(it.flaw for it in project.services.values())
-            is_foreseen = not preview or preview.returncode or is_flawed or any(it.harms for it in said)
+            # A second writer crashes on the lock of its database.
+            is_blocked = any(it.blocks_deployment or any(harm.kind in (Kind.DOWN, Kind.WRITERS) for harm in it.harms) for it in said)
+            is_foreseen = not preview or preview.returncode or is_flawed or is_blocked
             require(is_foreseen, Judge.TRUTH, "a command fails after a dry run without an objection", done.stderr)
             return
         require(not preview or not preview.returncode, Judge.TRUTH, "a command succeeds after its dry run failed", preview)

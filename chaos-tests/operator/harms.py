@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from projects import Project, Service
+from projects import FINITE, Project, Service
 
 
 class Judge(StrEnum):
@@ -72,6 +72,11 @@ class Announcement:
     text: str
     harms: frozenset[Harm]
     is_certain: bool = True
+
+    @property
+    def blocks_deployment(self) -> bool:
+        """Whether a new instance cannot start, or a one-shot cannot reach its database. Servers start without their peers."""
+        return any(it.kind == Kind.STALE or it.client.partition("/")[2] in FINITE for it in self.harms)
 
     def is_refuted(self, tested: Set[Harm], occurred: Set[Harm]) -> bool:
         """Whether a client could have seen one of the harms, and has not. A service that is down has them all."""

@@ -82,6 +82,15 @@ def edit(op: Operator) -> None:
     try_out(op, project, edited(op.draws, project, op.fleet.sites))
 
 
+@weighted(2)
+def move_to_site(op: Operator) -> None:
+    """Gives one stateless service another site, or none. Its neighbours stay behind."""
+    project = op.project(lambda it: it.network != "host")
+    role = op.draws.pick("role", [it for it in project.targets() if it != "db"])
+    site = op.draws.pick("site", [it for it in ("", *op.fleet.sites) if it != project.services[role].site])
+    try_out(op, project, project.edit(role, site=site))
+
+
 @weighted(3)
 def reshape(op: Operator) -> None:
     """Adds a service to the file, or removes one."""

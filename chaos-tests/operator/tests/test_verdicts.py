@@ -5,7 +5,7 @@ import unittest
 from types import SimpleNamespace
 
 from draws import Draws
-from harms import Harm, Kind, ViolationError, announced, is_excused
+from harms import Announcement, Harm, Kind, ViolationError, announced, is_excused
 from judges import Judges
 from projects import Project, Service
 from reduction import reduce, script
@@ -43,6 +43,10 @@ class Excuses(unittest.TestCase):
         (warning,) = announced([finding], [Project("shop1", 1, "compose", "private", services)])
         self.assertIn(Harm(Kind.NEIGHBOUR, "shop1/auth", "shop1/web"), warning.harms)
         self.assertNotIn(Harm(Kind.NEIGHBOUR, "shop1/db", "shop1/web"), warning.harms)
+
+    def test_a_broken_connection_excuses_a_failed_command_only_for_a_one_shot(self):
+        for client, blocks in ("shop1/web", False), ("shop1/migrate", True):
+            self.assertEqual(Announcement("", frozenset({Harm(Kind.NEIGHBOUR, "shop1/db", client)})).blocks_deployment, blocks)
 
     def test_a_warning_without_its_harm_is_refuted(self):
         (warning,) = announcement("volumes_lost", "volume", "/shop1/data")
