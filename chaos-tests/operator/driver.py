@@ -104,7 +104,9 @@ class Operator:
 
         def definition(own: Project, role: str) -> list[object]:
             pod = [own.services.get(it) for it in (("web", "sidecar") if role in ("web", "sidecar") else [role])]
-            return [(self.files(own).definition(it), it.name, it.mount in SHOWN and it.content) for it in pod if it]
+            # A label `forwardauth` defines a port of the service that it names.
+            is_named = role == "auth" and own.has_labels and any(it.route and it.guard == "forward" for it in own.services.values())
+            return [is_named, *((self.files(own).definition(it), it.name, it.mount in SHOWN and it.content) for it in pod if it)]
 
         return {it.key for role, it in project.services.items() if role in old.services and definition(project, role) == definition(old, role)}
 
