@@ -139,12 +139,12 @@ def main() -> None:
     with workspace("box-life") as directory:
         (directory / "bin").mkdir()
         run("strip", "-o", directory / "bin/shoal", sys.argv[1])
+        # The job that deploys from git runs `shoal`. Each box inherits this mount at every boot.
+        run("mount", "--bind", directory / "bin", "/usr/local/sbin")
         build_app(directory / "app")
         keys = {"allow_host_access": "true", "allow_reboot": "true", "reboot_command": REBOOT_COMMAND, "pre_reboot_command": "echo upgraded"}
         with Cluster(directory / "bin/shoal", directory, 3, 0, "master", keys) as cluster, Site(cluster, 1) as site:
             until("all masters vote", lambda: cluster.shoal("quorum", "list").count(" true") == 3)
-            for box in site.boxes:
-                box.run("mount", "--bind", directory / "bin", "/usr/local/sbin")
             test = Scenario(cluster, site, directory / "app")
             parts = sys.argv[2:] or PARTS
             for part in "enroll", *parts:
