@@ -38,7 +38,8 @@ def watching_processes() -> Iterator[None]:
     yield
     done.set()
     check(any(it.startswith(b"shoal\0cluster\0join\0-o") for it in set(seen)), "the watcher has missed the remote command")
-    check(not any(secret in it for it in set(seen) for secret in SECRETS), "a secret was in a process list")
+    leaks = [it for it in set(seen) if any(secret in it for secret in SECRETS)]
+    check(not leaks, f"a secret was in a process list: {leaks}")
 
 
 def four_commands(laptop: Laptop, release: Path) -> None:

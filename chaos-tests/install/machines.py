@@ -75,7 +75,9 @@ def host(laptop: Laptop, image: Path, registry: Registry, number: int) -> Iterat
     laptop.admit(root, name, address, registry)
     (root / "etc/sudoers.d/users").write_text("admin ALL=(ALL) NOPASSWD: ALL\ncareful ALL=(ALL) ALL\n")
     run("chroot", root, "useradd", "admin")
-    run("chroot", root, "useradd", "--password", run("openssl", "passwd", "-6", PASSWORD).strip(), "careful")
+    # The password must not be an argument: the test watches every process for it.
+    hashed = subprocess.check_output(["openssl", "passwd", "-6", "-stdin"], input=PASSWORD, text=True)
+    run("chroot", root, "useradd", "--password", hashed.strip(), "careful")
     unified = run("findmnt", "--noheadings", "--first-only", "--types", "cgroup2", "--output", "TARGET").strip()
     cgroup = Path(unified, f"{laptop.directory.parent.name}-{name}")
     cgroup.mkdir()
