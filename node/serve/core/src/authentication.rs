@@ -12,11 +12,12 @@ use shoal_auth::tokens::{self, KeyProof, Presented, Rejected};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master_shell::records;
-use shoal_pki::TrustStore;
+use shoal_master_shell::status_cache::AppliedRecords;
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::delegation::Delegation;
-use shoal_pki::records::ApiTokenRecord;
+use shoal_pki::records::{ApiTokenRecord, CommittedSeed};
 use shoal_pki::token::Token;
+use shoal_pki::{Authority, TrustStore};
 
 use crate::route::needs::Need;
 use crate::route::security::{SecurityRoute, TokenRoute};
@@ -249,14 +250,29 @@ async fn verify(
 
 /// Looks up a token in the bundle or in the records that this master has applied, whichever is newer.
 pub(crate) fn find(api: &Api, trust: &TrustStore, id: &str) -> Found {
-    let (state, applied) = (trust.current(), api.board.watch_records());
-    let (bundle, applied) = (&state.bundle, applied.borrow());
+    find_in(&api.board.watch_records().borrow(), trust, id)
+}
+
+fn find_in(applied: &AppliedRecords, trust: &TrustStore, id: &str) -> Found {
+    let bundle = &trust.current().bundle;
+    let bundled = bundle.api_tokens.iter().find(|record| record.id == id);
     let version = (applied.incarnation.0, applied.records.revision());
     if version.1 > 0 && version > bundle.version() {
-        return (applied.records.get(id), version);
+        let record = applied.records.get(id);
+        if record.is_some() || bundled.is_none() || !awaits_seed(applied, trust) {
+            return (record, version);
+        }
     }
-    let record = bundle.api_tokens.iter().find(|record| record.id == id);
-    (record.cloned(), bundle.version())
+    (bundled.cloned(), bundle.version())
+}
+
+/// Whether this master is about to commit the records of `shoal cluster init` or `restore`. Its bundle already has
+/// their admin token, and other records can reach the ledger first.
+fn awaits_seed(applied: &AppliedRecords, trust: &TrustStore) -> bool {
+    let domain = &trust.current().bundle.authority.domain;
+    let has_other_ca = Authority::of(&applied.records).is_ok_and(|it| it.domain != *domain);
+    let seed = trust.seed().ok().flatten().filter(|_| !has_other_ca);
+    seed.is_some_and(|seed| applied.records.get::<CommittedSeed>(&seed.id).is_none())
 }
 
 /// Looks up a token by a linearizable read, because another master may have created it a moment ago.

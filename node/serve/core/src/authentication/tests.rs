@@ -5,13 +5,14 @@ mod decisions;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use shoal_api::{HostPort, NodeId, Timestamp};
+use shoal_api::{HostPort, Incarnation, NodeId, Timestamp};
 use shoal_auth::acls::Acls;
 use shoal_auth::authorize::{Policy, Reach};
 use shoal_auth::credentials::{Credentials, Realm};
 use shoal_auth::limits::GUESSES;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::ReplyBody;
+use shoal_ledger::records::Transaction;
 use shoal_master_shell::drive::tunnels::Tunnels;
 use shoal_master_shell::status_cache::StatusCache;
 use shoal_pki::founding::Founding;
@@ -329,6 +330,32 @@ async fn guessing_does_not_lock_out_the_valid_token() {
     }
     assert_eq!(status(&guess).await, Err(429));
     assert_eq!(status(&valid).await, Ok(()));
+}
+
+#[test]
+fn the_first_admin_token_is_valid_before_its_record_is_committed() {
+    let node = Node::new(false, None);
+    let trust = node.api.trust.get().unwrap();
+    let id = trust.current().bundle.api_tokens[0].id.clone();
+    let is_found_after = |write: &dyn Fn(&mut Transaction)| {
+        let mut applied = AppliedRecords {
+            incarnation: Incarnation(9),
+            ..AppliedRecords::default()
+        };
+        let mut transaction = Transaction::new(&applied.records);
+        write(&mut transaction);
+        assert!(applied.records.apply(transaction));
+        find_in(&applied, trust, &id).0.is_some()
+    };
+    assert!(is_found_after(&|_| {}));
+
+    let other_cluster = Founding::new(false, clock::calendar()).unwrap();
+    assert!(!is_found_after(&|it| it.append(&other_cluster.seed)));
+    // Once the seed is committed, a missing token was revoked.
+    let seed = trust.seed().unwrap().unwrap();
+    assert!(!is_found_after(&|it| it.put(&seed.id, &CommittedSeed {})));
+    trust.remove_seed().unwrap();
+    assert!(!is_found_after(&|_| {}));
 }
 
 #[tokio::test(start_paused = true)]
