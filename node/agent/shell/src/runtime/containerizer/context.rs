@@ -18,6 +18,7 @@ use crate::runtime::isolators::isolation::Isolation;
 use crate::runtime::isolators::nfs;
 use crate::runtime::network::Networks;
 use crate::runtime::output::log_handles::LogHandles;
+use crate::runtime::sandbox::access::INIT_FILE;
 use crate::runtime::{OutputObserver, RuntimeConfig, RuntimeError, directory_error};
 
 /// The configuration and the host resources that all tasks of an agent share. Cheap to clone.
@@ -73,7 +74,7 @@ impl AgentContext {
             isolation: Arc::clone(&config.isolation),
             tokens: Arc::new(tokens.map_err(|error| directory_error(data, error))?),
             program: Arc::from(config.keeper.program.as_path()),
-            init_path: Arc::from(data.join("container-init")),
+            init_path: Arc::from(data.join(INIT_FILE)),
             fork_server: Arc::new(ForkServer::new(config.keeper.program.clone())),
             enforces_quota: config.storage.enforces_quota,
             cache: Arc::new(kept.with_downloads(images.downloads())),

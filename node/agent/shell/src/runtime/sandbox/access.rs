@@ -13,9 +13,11 @@ use rustix::fs::Mode;
 
 /// Search permission for the group and for other users.
 const SEARCH: u32 = 0o011;
-/// The entries of the agent's directory that tasks must traverse. `spare` is a pre-created executor
+/// The init program in the agent's directory. A container executes this file as its own user.
+pub(crate) const INIT_FILE: &str = "container-init";
+/// The entries of the agent's directory that tasks must traverse or execute. `spare` is a pre-created executor
 /// directory, which becomes an ancestor of a sandbox.
-const SHARED: [&str; 3] = ["slaves", "volumes", "spare"];
+const SHARED: [&str; 4] = ["slaves", "volumes", "spare", INIT_FILE];
 
 /// Prepares the data directory of an agent that is root, and sets the umask of the process to 022.
 ///
@@ -131,6 +133,18 @@ mod tests {
             assert_eq!(mode(&data.join(name)).unwrap(), after, "{name}");
         }
         assert_eq!(closed_ancestor(&data), top.path().canonicalize().ok());
+    }
+
+    #[test]
+    fn every_user_can_execute_the_init_program_after_a_restart() {
+        let top = tempfile::tempdir().unwrap();
+        let data = top.path().join("data");
+        open_data(&data, 0o700).unwrap();
+        let init = data.join("agent").join(INIT_FILE);
+        fs::write(&init, "").unwrap();
+        change(&init, |_| 0o755).unwrap();
+        open_data(&data, 0o700).unwrap();
+        assert_eq!(mode(&init).unwrap(), 0o755);
     }
 
     #[test]
