@@ -148,6 +148,8 @@ class Files:
             "ports": [ports[service.port]] if service.port else [],
             "depends_on": {project.services[it].name: {"condition": condition} for it, condition in awaited.items()},
             "container_name": f"{project.name}-{role}-container" * service.has_container_name,
+            "user": "1000:1000" * service.is_unprivileged,
+            "init": service.is_unprivileged,
             "healthcheck": service.has_check and {"test": ["CMD", "nc", "127.0.0.1", str(listen), "-e", "true"], "interval": "5s"},
             "deploy": service.instances != 1 and {"replicas": service.instances},
             "labels": (service.route if project.has_labels else service.guard == "labels") and self.labels(service),

@@ -30,6 +30,8 @@ class Service:
     site: str = ""
     has_check: bool = False
     has_container_name: bool = False
+    # Whether it runs as another user than root, under an init process.
+    is_unprivileged: bool = False
     # Whether an update must start a new instance before it stops an old one.
     must_surge: bool = False
     # Where a database keeps its rows: named, directory, anonymous, image, host or sized.
@@ -129,6 +131,8 @@ def options(project: Project, role: str, sites: list[str]) -> dict[str, dict[Any
         result["instances"] = {1: 3, 2: 2, 3: 1}
     if is_compose:
         result["has_container_name"] = {False: 2, True: 1}
+    if is_compose and role != "db":
+        result["is_unprivileged"] = {False: 1, True: 1}
     if role in ("web", "proxy") and (is_private or not is_compose):
         result["route"] = {"": 1, "http": 3, "tls": 1, "path": 1}
         result["guard"] = {"": 3, "password": 3, "allowlist": 1, "forward": 1} | ({"labels": 1} if is_compose else {})
@@ -177,7 +181,8 @@ def edited(draws: Draws, project: Project, sites: list[str]) -> Project:
     """Gives one property of one service another value."""
     choices = {(role, key): it for role in project.targets() for key, it in options(project, role, sites).items()}
     # Ports, routes, places and copies have more consequences than the other properties.
-    role, key = draws.pick("property", {it: 1 if it[1] in ("mount", "has_check", "has_container_name") else 3 for it in choices})
+    minor = ("mount", "has_check", "has_container_name", "is_unprivileged")
+    role, key = draws.pick("property", {it: 1 if it[1] in minor else 3 for it in choices})
     current = getattr(project.services[role], key)
     return project.edit(role, **{key: draws.pick("value", {it: weight for it, weight in choices[role, key].items() if it != current})})
 
