@@ -60,6 +60,7 @@ fn inventory_of(stored: &[SnapshotRecord], agent: AgentId) -> Inventory {
     let describe = |it: &SnapshotRecord| HeldSnapshot {
         name: it.parts[0].name.clone(),
         labels: it.parts.iter().map(Part::label).collect(),
+        origins: it.parts.iter().map(|it| it.origin.unwrap_or(0)).collect(),
         generation: it.generation.clone(),
         serial: it.serial,
         taken: it.taken,
