@@ -169,11 +169,9 @@ impl<F: Forecast> Step<'_, F> {
         };
         let stopping = || Hold::Wait("stopping its tasks".to_owned());
         if state.offers.drain_state(agent).is_some() {
-            return state
-                .offers
-                .held_on(agent)
-                .next()
-                .map_or(Ok(()), |_| Err(stopping()));
+            // A stopped task keeps its row until its framework acknowledges the stop, which may never happen.
+            let runs = state.offers.held_on(agent).any(|it| it.row.holds());
+            return if runs { Err(stopping()) } else { Ok(()) };
         }
         let Some(drain) = state.drains.get(agent) else {
             self.request(start(true));
