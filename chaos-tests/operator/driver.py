@@ -119,7 +119,7 @@ class Operator:
             return [rows.count(f"ran-{it}") for it in finite]
 
         # Shoal refuses to create such replicas without the flag. The operator has accepted them in an earlier step.
-        shares_cache = any(it.mount == "cache" and it.has_container_name and it.instances > 1 for it in project.servers())
+        shares_cache = any(it.needs_second_writer for it in project.servers())
         flags += " --allow-second-writer" * (shares_cache and not may_fail and self.has_dry_runs)
         before = runs()
         outcome = self.change(f"{self.write(project)} {flags}".strip(), project, may_fail=may_fail, asked=asked, spares=unchanged)

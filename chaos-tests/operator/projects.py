@@ -67,6 +67,11 @@ class Service:
         return bool(self.route and self.guard)
 
     @property
+    def needs_second_writer(self) -> bool:
+        """Whether Shoal refuses this number of instances without `--allow-second-writer`."""
+        return self.mount == "cache" and self.has_container_name and self.instances > 1
+
+    @property
     def page(self) -> list[str]:
         shown = [f"content-{self.content}"] * (self.mount in SHOWN)
         return [self.key, str(self.release), *shown]

@@ -192,7 +192,8 @@ def scale(op: Operator) -> None:
     if outcome.is_refused and "--allow-second-writer" in outcome.done.stderr and op.draws.chance("insists", 0.3):
         outcome = op.change(f"{line} --allow-second-writer", new, may_fail=True, spares=spares)
     if not outcome.is_refused and (not outcome.is_clean or count == 0 or service.store or service.has_container_name):
-        op.change(f"shoal scale --force {service.id} {service.instances}", project, spares=spares)
+        flags = "--force" + " --allow-second-writer" * (service.needs_second_writer and op.has_dry_runs)
+        op.change(f"shoal scale {flags} {service.id} {service.instances}", project, spares=spares)
 
 
 @weighted(3)
