@@ -2,6 +2,7 @@
 
 import argparse
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -92,6 +93,8 @@ def main() -> None:
     arguments = parse()
     if arguments.inside:
         isolate()
+        # A shell's background job ignores SIGINT. The commands that a step interrupts must not inherit that.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
         first = arguments.old or arguments.shoal
         steps = candidates(arguments.seed, arguments.steps, arguments.named, arguments.skip)
         result = run_seed(arguments.shoal, first, arguments.inside, arguments.seed, steps, arguments.hold)
