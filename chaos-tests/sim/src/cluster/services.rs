@@ -14,7 +14,7 @@ use shoal_api::{
 };
 use shoal_builtin::Services;
 use shoal_builtin::services::{
-    InstanceRow, Others, Scale, ServiceChange, ServiceRow, ServicesCommand, Wanted,
+    InstanceRow, Others, Scale, ServiceChange, ServiceRow, ServicesCommand, Steer, Wanted,
 };
 
 use super::builtin::{any, as_pod, steady_service, toggle_sidecar, with_volume};
@@ -123,7 +123,10 @@ impl Workload {
             }
             return Some(change(id, None, Wanted::Spec(Box::new(spec))));
         }
-        if self.phase == Phase::Converging || self.services.is_empty() {
+        if self.phase == Phase::Converging {
+            return self.resume(services);
+        }
+        if self.services.is_empty() {
             return None;
         }
         let (id, _) = &self.services[rng.below(self.services.len() as u64) as usize];
@@ -146,6 +149,16 @@ impl Workload {
             whole::join_network(id, &mut spec);
         }
         Some(change(id, Some(row), Wanted::Spec(Box::new(spec))))
+    }
+
+    /// A failed download pauses a deployment until an operator resumes it.
+    fn resume(&self, services: &Services) -> Option<ServicesCommand> {
+        let is_own = |id: &ServiceId| self.services.iter().any(|it| it.0 == *id);
+        let (deployment, _) = services.deployments().find(|(_, row)| {
+            row.runs() && row.paused.is_some() && row.step().iter().any(|it| is_own(&it.service))
+        })?;
+        let how = Steer::Resume;
+        Some(ServicesCommand::Steer { deployment, how })
     }
 }
 
