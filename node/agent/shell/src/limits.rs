@@ -72,6 +72,9 @@ pub const DESCRIPTORS_PER_PROBE: u64 = 4;
 pub const PROBE_HEAD_START: Duration = Duration::from_millis(500);
 /// A timeout that the agent notices this much too late does not count: the agent itself was stalled. Ours.
 pub const PROBE_STALL: Duration = Duration::from_secs(2);
+/// The time for entering and leaving a task, which does not count towards the timeout of a command check. Ours; Docker
+/// allows 30 s.
+pub const PROBE_OVERHEAD: Duration = Duration::from_secs(15);
 /// The longest pause between two polls for the exit of a check command. Ours.
 pub const PROBE_POLL: Duration = Duration::from_millis(50);
 /// Requests in one HTTP check, including redirects. Ours.

@@ -187,8 +187,13 @@ pub fn run() {
 
 /// The first process: reads the request from `control`, and reports the outcome there.
 pub(super) fn supervise(mut control: UnixStream) {
-    let outcome = supervised(&mut control).unwrap_or_else(Outcome::Failed);
-    let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
+    if let Err(why) = supervised(&mut control) {
+        report(&mut control, &Outcome::Failed(why));
+    }
+}
+
+fn report(control: &mut UnixStream, outcome: &Outcome) {
+    let text = serde_json::to_vec(outcome).expect("an outcome is JSON");
     // An agent that has detached does not read the outcome.
     let _gone = control.write_all(&text);
 }
@@ -205,7 +210,7 @@ fn join_groups(entry: &Entry) -> Result<(), String> {
     Ok(())
 }
 
-fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
+fn supervised(control: &mut UnixStream) -> Result<(), String> {
     let (text, given) =
         receive(control).map_err(|error| format!("cannot read the exec request: {error}"))?;
     let entry = Entry::decode(&text).map_err(|error| error.to_string())?;
@@ -257,7 +262,9 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         // If the disk is full, the command counts as killed.
         let _full = shoal_disk::atomic_write_private(file, &text);
     }
-    Ok(outcome)
+    // This precedes the removal of the cgroup, which can wait for the kernel and must not use up a check's time.
+    report(control, &outcome);
+    Ok(())
 }
 
 fn outcome(status: ExitStatus) -> Outcome {

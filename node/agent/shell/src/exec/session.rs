@@ -13,7 +13,9 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg}
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use shoal_client::exec::{self, Frame, Frames, Outcome, Size};
 use shoal_program::NAME;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
@@ -141,21 +143,47 @@ pub(crate) struct Spawned {
     pub control: UnixStream,
 }
 
-/// Runs a command without input, and returns its outcome. `control` leads to a new supervisor. Dropping the future
-/// stops the command.
-///
-/// # Errors
-/// It could not be started, or the task ended.
-pub async fn run(
-    mut control: UnixStream,
-    entry: Entry,
-    [stdout, stderr]: [OwnedFd; 2],
-) -> io::Result<Outcome> {
-    let given = [File::open("/dev/null")?.into(), stdout, stderr];
-    send_request(&mut control, &entry, given).await?;
-    let mut result = Vec::new();
-    control.read_to_end(&mut result).await?;
-    serde_json::from_slice(&result).map_err(|_| io::Error::other(TASK_ENDED))
+/// A command without input, such as a check. Dropping it stops the command.
+#[derive(Debug)]
+pub struct Running(BufReader<UnixStream>);
+
+impl Running {
+    /// Waits until the new supervisor at `control` has started the command, or has failed to.
+    ///
+    /// # Errors
+    /// The supervisor cannot be reached.
+    pub async fn start(
+        mut control: UnixStream,
+        mut entry: Entry,
+        [stdout, stderr]: [OwnedFd; 2],
+    ) -> io::Result<Running> {
+        let given = [File::open("/dev/null")?.into(), stdout, stderr];
+        entry.is_announced = true;
+        send_request(&mut control, &entry, given).await?;
+        let mut control = BufReader::new(control);
+        if control.fill_buf().await?.starts_with(&[0]) {
+            control.read_exact(&mut [0; 5]).await?;
+        }
+        Ok(Running(control))
+    }
+
+    /// Waits until the command has exited.
+    ///
+    /// # Errors
+    /// The supervisor cannot be reached.
+    pub async fn exit(&mut self) -> io::Result<()> {
+        self.0.fill_buf().await.map(drop)
+    }
+
+    /// Waits until the supervisor has cleaned up after the command.
+    ///
+    /// # Errors
+    /// The task ended.
+    pub async fn outcome(mut self) -> io::Result<Outcome> {
+        let mut result = Vec::new();
+        self.0.read_to_end(&mut result).await?;
+        serde_json::from_slice(&result).map_err(|_| io::Error::other(TASK_ENDED))
+    }
 }
 
 /// Starts a supervisor that runs `entry` with these standard streams.

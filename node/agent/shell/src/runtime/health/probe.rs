@@ -36,7 +36,7 @@ use super::capture::CheckOutput;
 use super::connect::{self, Connection, Host};
 use crate::exec::enter::Entry;
 use crate::exec::fork_server::ForkServer;
-use crate::exec::session;
+use crate::exec::session::Running;
 use crate::limits;
 use crate::runtime::capabilities;
 use crate::runtime::containerizer::command;
@@ -129,28 +129,37 @@ pub async fn execute(
     if let Some((server, entry)) = target.exec {
         let control = server.supervisor().await;
         inside = Some((control.map_err(|it| AgentFault(cannot_run(it)))?, entry));
+        allowed = timeout.saturating_add(limits::PROBE_OVERHEAD);
     }
-    let (started, answer) = (Instant::now(), dispatch(target, probe, inside));
-    let (found, why, fallback) = match tokio::time::timeout(allowed, answer).await {
-        Ok(Ok((found, fallback))) => (found, describe(found), fallback),
-        Ok(Err(ProbeError::Agent(fault))) => return Err(fault),
-        Ok(Err(ProbeError::Task(why))) if matches!(probe, Probe::Tcp { .. }) => {
+    let answer = within(allowed, dispatch(target, probe, inside, timeout));
+    let (found, why, fallback) = match answer.await? {
+        Some(Ok((found, fallback))) => (found, describe(found), fallback),
+        Some(Err(ProbeError::Agent(fault))) => return Err(fault),
+        Some(Err(ProbeError::Task(why))) if matches!(probe, Probe::Tcp { .. }) => {
             (Found::Tcp(Some(false)), why, None)
         }
-        Ok(Err(ProbeError::Task(why))) => (probe.nothing(), why, None),
-        Err(_) if started.elapsed().saturating_sub(allowed) > limits::PROBE_STALL => {
-            return Err(AgentFault("the agent stalled during the check".to_owned()));
-        }
-        Err(_) => {
-            let why = format!("timed out after {timeout:?}");
-            (probe.nothing(), why, None)
-        }
+        Some(Err(ProbeError::Task(why))) => (probe.nothing(), why, None),
+        None => (probe.nothing(), timed_out(timeout), None),
     };
     Ok(Report {
         found,
         why,
         fallback,
     })
+}
+
+/// `None` if the work takes longer than `allowed`.
+async fn within<F: Future>(allowed: Duration, work: F) -> Result<Option<F::Output>, AgentFault> {
+    let started = Instant::now();
+    let done = tokio::time::timeout(allowed, work).await.ok();
+    if done.is_none() && started.elapsed().saturating_sub(allowed) > limits::PROBE_STALL {
+        return Err(AgentFault("the agent stalled during the check".to_owned()));
+    }
+    Ok(done)
+}
+
+fn timed_out(timeout: Duration) -> String {
+    format!("timed out after {timeout:?}")
 }
 
 fn describe(found: Found) -> String {
@@ -169,6 +178,7 @@ async fn dispatch(
     target: Target<'_>,
     probe: &Probe,
     inside: Option<(UnixStream, &Entry)>,
+    timeout: Duration,
 ) -> Result<Answer, ProbeError> {
     match probe {
         Probe::Tcp { to } => Ok((Found::Tcp(Some(true)), open(target, *to).await?.fallback)),
@@ -185,8 +195,8 @@ async fn dispatch(
                 .output
                 .capture(user.map(|user| user.uid), |streams| async move {
                     match inside {
-                        Some((control, entry)) => {
-                            run_inside(control, entry, command, environment, streams).await
+                        Some(inside) => {
+                            run_inside(inside, command, environment, streams, timeout).await
                         }
                         None => run(target, command, environment, streams)
                             .await
@@ -356,20 +366,25 @@ async fn send(
 
 /// Runs a command in the task's namespaces.
 async fn run_inside(
-    control: UnixStream,
-    entry: &Entry,
+    (control, entry): (UnixStream, &Entry),
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
     streams: [OwnedFd; 2],
+    timeout: Duration,
 ) -> Result<i32, ProbeError> {
     let (groups, mut entry) = (&entry.groups, entry.clone());
     entry.command = command::command_line(what);
     let more = more.iter();
     (entry.environment).extend(more.map(|(name, value)| (name.to_string(), value.to_string())));
-    match session::run(control, entry, streams)
+    let mut running = Running::start(control, entry, streams)
         .await
-        .map_err(not_run)?
-    {
+        .map_err(not_run)?;
+    // Only the command is timed. Its supervisor takes the kernel's global lock for cgroups, so one slow holder of that
+    // lock would fail the checks of all tasks on the host.
+    let exit = within(timeout, running.exit()).await;
+    let exit = exit.map_err(ProbeError::Agent)?;
+    (exit.ok_or_else(|| ProbeError::Task(timed_out(timeout)))?).map_err(not_run)?;
+    match running.outcome().await.map_err(not_run)? {
         Outcome::Code(code) => Ok(code.into()),
         Outcome::Signal(signal) => Ok(128 + i32::from(signal)),
         Outcome::Failed(why) if is_out_of_processes(groups) => {
@@ -551,6 +566,35 @@ mod tests {
         let (code, why) = found(shell(&line), Duration::from_millis(300)).await;
         assert_eq!(code, Found::Command(None));
         assert!(why.contains("timed out after 300ms"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn only_the_command_counts_towards_the_timeout_in_a_task() {
+        const TIMEOUT: Duration = Duration::from_millis(50);
+        const STARTED: [u8; 5] = [0, 0, 0, 0, 7];
+        let run = async |reply: Vec<u8>| {
+            let (control, mut supervisor) = UnixStream::pair().unwrap();
+            tokio::spawn(async move {
+                tokio::time::sleep(TIMEOUT * 4).await;
+                supervisor.write_all(&reply).await.unwrap();
+                tokio::time::sleep(TIMEOUT * 4).await;
+                supervisor.shutdown().await.unwrap();
+                std::future::pending::<()>().await;
+            });
+            let (command, entry) = (Command::Shell(Arc::from("true")), Entry::default());
+            let streams = std::io::pipe().map(|(a, b)| [a.into(), b.into()]).unwrap();
+            run_inside((control, &entry), &command, &[], streams, TIMEOUT).await
+        };
+        let outcome = |it: Outcome| serde_json::to_vec(&it).unwrap();
+        let exited = run([STARTED.to_vec(), outcome(Outcome::Code(3))].concat()).await;
+        assert!(matches!(exited, Ok(3)), "{exited:?}");
+        let hung = run(STARTED.to_vec()).await;
+        assert!(matches!(hung, Err(ProbeError::Task(_))), "{hung:?}");
+        let unstarted = run(outcome(Outcome::Failed("no fork".to_owned()))).await;
+        assert!(
+            matches!(unstarted, Err(ProbeError::Agent(_))),
+            "{unstarted:?}"
+        );
     }
 
     #[tokio::test]
