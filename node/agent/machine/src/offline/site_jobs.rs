@@ -1,6 +1,7 @@
 //! Connects the pins of site jobs to their [`Turn`]s, with what the site machine knows about the other holders.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use shoal_api::local::{LocalJob, Progress};
 use shoal_api::{Instant, NodeId, TaskKey, Timestamp};
@@ -67,6 +68,7 @@ impl SiteJobs {
         }
         let mut holders = holders(site, times.job.name.as_str()).unwrap_or_default();
         holders.is_informed &= holders.count == 1 || holding.listens_until <= now;
+        holders.informed_for = now.since(holding.listens_until);
         let before = holding.turn.mark(stored);
         let grant = (holding.turn).evaluate(times, stored, holders, clock.best(now));
         if holding.turn.mark(stored) != before {
@@ -112,6 +114,7 @@ fn holders(site: &Site, name: &str) -> Option<Holders> {
         delay: site.job_delay(name),
         taken: site.job_taken(name),
         is_informed: true,
+        informed_for: Duration::ZERO,
         is_preceded: all[..rank].iter().any(is_up),
         is_followed: all[rank + 1..].iter().any(is_up),
     })

@@ -28,6 +28,8 @@ pub(crate) struct Holders {
     pub taken: Option<Timestamp>,
     /// Whether this holder is in the plan, and has listened long enough to know the others' marks.
     pub is_informed: bool,
+    /// The time since it finished listening.
+    pub informed_for: Duration,
     /// Whether a holder of a better rank is up.
     pub is_preceded: bool,
     /// Whether a holder of a worse rank is up.
@@ -91,7 +93,14 @@ impl Turn {
             let yields = holders.is_followed && delayed < open + JOB_WINDOW && is_late();
             holders.is_informed && holders.window(open, now) <= now && !yields
         };
+        let mut horizon = delayed;
         if known == own && times.next(known).is_some_and(is_due) {
+            // After an outage, the windows are those of the oldest open time. A time that fell due while this holder
+            // waited for its window is not late.
+            let waited = holders.informed_for.min(JOB_STAGGER * holders.count);
+            let newest = times.through(known, Some(delayed)).taken;
+            let is_delayed = |at: &_| Some(*at) > times.next(known) && earlier(now, waited) <= *at;
+            horizon = newest.filter(is_delayed).unwrap_or(delayed);
             // On a schedule shorter than the delay, the better holder's windows have always closed before it learns
             // which time is next. Claiming up to the present hands the job back.
             let until = if holders.is_preceded { now } else { delayed };
@@ -104,8 +113,8 @@ impl Turn {
         let open = open.flat_map(|at| [at.max(now + JOB_POLL), holders.window(at, now)]);
         let wakes = open.chain(owned).filter(|at| *at > now);
         Grant {
-            horizon: unowned.map_or(delayed, |at| {
-                delayed.min(earlier(at, Duration::from_nanos(1)))
+            horizon: unowned.map_or(horizon, |at| {
+                horizon.min(earlier(at, Duration::from_nanos(1)))
             }),
             wake: wakes.fold(now + CLOCK_POLL, Timestamp::min),
         }
@@ -291,8 +300,10 @@ mod tests {
         };
         let mut all = [(Turn::default(), Progress::default()); 3];
         let (mut runs, mut dropped) = (Vec::new(), 0);
+        let mut up_since = [0; 3];
         for tenth in 0..2_400 {
             let up = [0, 1, 2].map(|rank| is_up(rank, tenth / 10));
+            up_since = [0, 1, 2].map(|rank| if up[rank] { up_since[rank] } else { tenth + 1 });
             let marks = all.map(|(turn, stored)| turn.mark(stored));
             for (rank, (turn, stored)) in all.iter_mut().enumerate().filter(|(rank, _)| up[*rank]) {
                 let others = (0..3).filter(|other| *other != rank && up[*other]);
@@ -301,6 +312,7 @@ mod tests {
                     delay: JOB_STAGGER * rank as u32,
                     taken: others.filter_map(|other| marks[other]).max(),
                     is_informed: true,
+                    informed_for: Duration::from_millis(100) * (tenth - up_since[rank]) as u32,
                     is_preceded: up[..rank].contains(&true),
                     is_followed: up[rank + 1..].contains(&true),
                 };
@@ -349,6 +361,17 @@ mod tests {
             let is_up = |_, second| !(1..back).contains(&second);
             let (runs, _) = simulate(&job(100, CatchUp::Last, None), is_up);
             assert!(runs.iter().map(|run| run.0).eq([0, 100, 200]), "{runs:?}");
+        }
+    }
+
+    #[test]
+    fn a_time_after_a_power_cut_runs_although_missed_times_precede_it() {
+        for (back, survivor) in (60..100).flat_map(|back| [0, 1, 2].map(|rank| (back, rank))) {
+            let is_up = |rank, second| second == 0 || (rank == survivor && second >= back);
+            let (runs, _) = simulate(&job(50, CatchUp::None, None), is_up);
+            let case = format!("rank {survivor} returns at {back}: {runs:?}");
+            let times = runs.iter().map(|run| run.0).filter(|time| *time != 50);
+            assert!(times.eq([0, 100, 150, 200]), "{case}");
         }
     }
 }
