@@ -91,6 +91,10 @@ class Pipeline:
             check(found == release, f"instance {index} runs release {found}, not {release}")
         until(f"clients get release {release}", lambda: all(it.pages[-1] == release for it in self.visitors))
         for visitor in self.visitors:
+            if visitor.errors:
+                # They say why instances lost their traffic.
+                events = self.cluster.attempt("events", "--type", "task_status").stdout.splitlines()
+                step("the latest task events:\n" + "\n".join(events[-12:]))
             check(not visitor.errors, f"requests were lost: {visitor.errors[:5]}")
             check(set(visitor.pages) <= set(self.good), "a broken release has served a request")
 
