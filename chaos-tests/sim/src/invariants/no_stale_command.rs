@@ -23,10 +23,11 @@ pub(super) struct NoStaleCommand {
 }
 
 impl NoStaleCommand {
-    /// Whether a session was closed in the observed ledgers both before and after an index.
-    /// Sessions that opened and closed between two of them are unknown.
+    /// Whether a session was closed in the observed ledgers both before and after an entry.
+    /// Sessions that opened and closed between two of them are unknown. One entry may command an agent and then close
+    /// its session.
     fn is_over(&self, node: NodeId, master: NodeId, fence: Fence) -> bool {
-        let before = self.sessions.range(..=fence.index).next_back();
+        let before = self.sessions.range(..fence.index).next_back();
         let after = self.sessions.range(fence.index..).next();
         let over = |seen: Option<(&Index, &BTreeMap<NodeId, Session>)>| {
             let session = seen.and_then(|(_, sessions)| sessions.get(&node));
