@@ -131,11 +131,15 @@ impl Hosts {
         Instant::from_nanos(nanos.div_ceil((1_000 + host.drift) as u128) as u64)
     }
 
+    /// The time of a wall clock without any error.
+    pub fn exact_calendar(now: Instant) -> Timestamp {
+        Timestamp::from_nanos(EPOCH + i64::try_from(now.as_nanos()).unwrap_or(i64::MAX / 2))
+    }
+
     /// The host's wall-clock time.
     pub fn calendar(&self, host: Host, now: Instant) -> Timestamp {
-        let nanos = i64::try_from(now.as_nanos()).unwrap_or(i64::MAX / 2);
         let host = &self.hosts[host.0];
-        Timestamp::from_nanos(EPOCH + nanos + host.calendar + host.ahead)
+        Timestamp::from_nanos(Hosts::exact_calendar(now).as_nanos() + host.calendar + host.ahead)
     }
 
     /// When a write that starts now will be synced. All writes that arrive during one sync are

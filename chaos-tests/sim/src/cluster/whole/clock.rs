@@ -17,6 +17,7 @@ use crate::cluster::controllers::records::is_member;
 use crate::cluster::operator::DESK;
 use crate::cluster::{Cluster, MASTERS, NODES, alone};
 use crate::faults::Fault;
+use crate::hosts::Hosts;
 use crate::invariants::{Fact, Firing};
 use crate::network::{Host, between};
 
@@ -161,7 +162,8 @@ impl Cluster {
         let ahead = self
             .past_jump()
             .map(|jump| jump.ahead.max(self.largest_clock_fault()));
-        own.max(self.true_time()) + ahead.unwrap_or_default() + DRIFT
+        // A world of sites has no host for the operator.
+        own.max(Hosts::exact_calendar(self.queue.now())) + ahead.unwrap_or_default() + DRIFT
     }
 
     /// How far a fault has set a single clock ahead so far.
