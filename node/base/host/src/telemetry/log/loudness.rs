@@ -119,6 +119,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_level_holds_for_its_time_and_the_newest_counts() {
+        let _exclusive = super::super::CALLSITES.lock().await;
         let filter = LogFilter::parse("warn,gossip=off").unwrap();
         let (_layer, handle) = reload::Layer::new(filter.targets());
         let log = Log::new(handle, filter);

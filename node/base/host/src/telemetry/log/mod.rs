@@ -15,6 +15,11 @@ pub use filter::{LogFilter, PARTS};
 pub use format::LogFormat;
 pub use loudness::Log;
 
+/// For the tests that rebuild the process's cache of enabled log statements. A rebuild on a thread without a subscriber
+/// disables them all.
+#[cfg(test)]
+static CALLSITES: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Sends log lines to standard error and to [`mod@file`]; to be called once in a process.
 pub fn start(filter: &LogFilter, format: LogFormat) -> Log {
     let (targets, handle) = reload::Layer::new(filter.targets());

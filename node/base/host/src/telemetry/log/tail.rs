@@ -193,6 +193,7 @@ mod tests {
     // A single test, because the log and its cached filters are global to the process.
     #[tokio::test]
     async fn a_follower_gets_what_it_wants_and_is_told_what_it_missed() {
+        let _exclusive = super::super::CALLSITES.lock().await;
         let subscriber = tracing_subscriber::registry().with(Teller.with_filter(Wanted));
         let _guard = tracing::subscriber::set_default(subscriber);
         let mut all = follow(&LogFilter::parse("trace").unwrap());
