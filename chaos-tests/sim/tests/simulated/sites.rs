@@ -63,6 +63,12 @@ fn a_move_is_undone_if_only_its_target_loses_the_masters() {
 }
 
 #[test]
+fn the_target_of_a_move_starts_an_instance_that_was_killed_before_it_ran() {
+    let report = World::SiteData.run(61_045, 5 * FAULTY, None);
+    assert_eq!(report.violation, None);
+}
+
+#[test]
 fn databases_survive_cuts_moves_and_failovers() {
     let reports = [1, 2, 3, 4].map(|seed| World::SiteData.run(seed, FAULTY, None));
     for report in &reports {

@@ -112,12 +112,17 @@ impl Agent {
         }
     }
 
-    /// Stores a definition only once it has run, because it may have converted the data for its version.
+    /// Replaces a definition only with one that has run, because that may have converted the data for its version. The
+    /// first is stored at its launch: from then on, the target of a move no longer lets the source take the volumes back.
     fn store_definitions(&mut self) {
         let node = self.config.info.node;
         let keys = self.site_tasks.keys();
-        let running = keys.filter(|it| !it.is_interim() && self.tasks.is_in(it, Stage::Running));
-        let new = running.filter_map(|key| {
+        let live = keys.filter(|it| !it.is_interim() && self.store.live(it).is_some());
+        let new = live.filter_map(|key| {
+            let has_run = self.tasks.is_in(key, Stage::Running);
+            if !has_run && self.is_standby(key) {
+                return None;
+            }
             let task = &self.store[key].launched;
             let pod = Vec::from_iter(self.executors.launched_pod(&self.store, key).cloned());
             let group = task.spec.host().and_then(|it| it.group);
@@ -125,7 +130,7 @@ impl Agent {
             let name = wanted_group(node, &self.site, &pod).and_then(|_| name_of(task))?;
             let stored = self.store.definitions.get(&name).and_then(|it| main_of(it));
             let is_new = stored.is_none_or(|(it, _)| {
-                it.key.launch < key.launch || !self.store.tasks.contains_key(&it.key)
+                has_run && (it.key.launch < key.launch || !self.store.tasks.contains_key(&it.key))
             });
             (is_new
                 && pod.len() == size
