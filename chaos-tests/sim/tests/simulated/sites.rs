@@ -69,6 +69,12 @@ fn the_target_of_a_move_starts_an_instance_that_was_killed_before_it_ran() {
 }
 
 #[test]
+fn a_move_after_a_failover_stops_the_standby_that_holds_the_volume() {
+    let report = World::SiteData.run(61_005, 5 * FAULTY, None);
+    assert_eq!(report.violation, None);
+}
+
+#[test]
 fn databases_survive_cuts_moves_and_failovers() {
     let reports = [1, 2, 3, 4].map(|seed| World::SiteData.run(seed, FAULTY, None));
     for report in &reports {

@@ -1,11 +1,11 @@
 //! Which agents of a site should hold the standbys of its services.
 //!
 //! Standbys are placed after the instances and replaced after an update, so a bad version never reaches them. A
-//! standby that serves is left alone: its agent returns it to idle.
+//! standby that serves is left alone, unless its room or its volumes are needed: its agent returns it to idle.
 
 use std::collections::BTreeSet;
 
-use shoal_api::{AgentId, Resources, ServiceId, ServiceSpec, TaskState};
+use shoal_api::{AgentId, Resources, ServiceId, ServiceSpec, TaskKey, TaskState};
 use shoal_builtin::Fleet;
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Search, Target};
 use shoal_builtin::services::{AgentFailures, Fate, ServiceRow};
@@ -162,6 +162,10 @@ impl<'a> Service<'a> {
 
     fn compare(&self, deadlines: &mut Deadlines, changes: &mut Changes) {
         let (services, goal) = (&self.state.services, &self.row.goal);
+        let blocking = self.blocking_a_transfer();
+        if !blocking.is_empty() {
+            return changes.kill.extend(blocking);
+        }
         let instances = services.instances_of(self.row.number);
         if let Some(since) = instances.filter_map(|(_, one)| one.waits_since()).min() {
             let has_waited = deadlines.has_elapsed(since, STANDBY_YIELD);
@@ -227,6 +231,20 @@ impl<'a> Service<'a> {
         declared.max(usize::from(
             has_room && services.volumes.transfers.has_snapshots(&subject),
         ))
+    }
+
+    /// After a failover, a standby holds the current copy until it is replaced. A move stops only instances.
+    fn blocking_a_transfer(&self) -> Vec<TaskKey> {
+        let source = self.volume_agent();
+        let beside = self
+            .standbys
+            .iter()
+            .filter(|it| source == Some(agent_of(it)));
+        let blocking = beside.filter(|task| {
+            let blockers = self.state.transfer_blockers();
+            self.containers(**task).any(|it| blockers.contains(it.key))
+        });
+        blocking.map(|it| it.key.clone()).collect()
     }
 
     /// The agent that has the service's named volumes.

@@ -254,6 +254,13 @@ impl State {
         self.holders(transfer.from(), &volumes.collect::<Vec<_>>())
     }
 
+    /// The tasks and executors that must end before a transfer can begin its final pass.
+    pub(crate) fn transfer_blockers(&self) -> Vec<TaskKey> {
+        let active = self.services.volumes.transfers.active();
+        let stopping = active.filter(|it| it.phase() == Phase::Stopping && !it.is_in_doubt);
+        stopping.flat_map(|it| self.source_holders(it)).collect()
+    }
+
     fn is_target_used(&self, transfer: &Transfer) -> bool {
         let volumes: Vec<_> = transfer
             .subjects()
