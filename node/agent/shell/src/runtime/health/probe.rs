@@ -574,16 +574,19 @@ mod tests {
         const STARTED: [u8; 5] = [0, 0, 0, 0, 7];
         let run = async |reply: Vec<u8>| {
             let (control, mut supervisor) = UnixStream::pair().unwrap();
-            tokio::spawn(async move {
-                tokio::time::sleep(TIMEOUT * 4).await;
-                supervisor.write_all(&reply).await.unwrap();
-                tokio::time::sleep(TIMEOUT * 4).await;
-                supervisor.shutdown().await.unwrap();
-                std::future::pending::<()>().await;
-            });
             let (command, entry) = (Command::Shell(Arc::from("true")), Entry::default());
             let streams = std::io::pipe().map(|(a, b)| [a.into(), b.into()]).unwrap();
-            run_inside((control, &entry), &command, &[], streams, TIMEOUT).await
+            let check = run_inside((control, &entry), &command, &[], streams, TIMEOUT);
+            let mut check = std::pin::pin!(check);
+            let early = tokio::time::timeout(TIMEOUT * 4, &mut check).await;
+            assert!(early.is_err(), "it ended before the start: {early:?}");
+            supervisor.write_all(&reply).await.unwrap();
+            if reply != STARTED {
+                let early = tokio::time::timeout(TIMEOUT * 4, &mut check).await;
+                assert!(early.is_err(), "it ended during the cleanup: {early:?}");
+                supervisor.shutdown().await.unwrap();
+            }
+            check.await
         };
         let outcome = |it: Outcome| serde_json::to_vec(&it).unwrap();
         let exited = run([STARTED.to_vec(), outcome(Outcome::Code(3))].concat()).await;
