@@ -164,8 +164,11 @@ impl Outcomes {
         refused: Option<Instant>,
         now: Instant,
     ) -> Option<Suspect> {
+        let started = (!self.has_accepted()).then(|| self.since + FAILING_START);
+        let is_starting = started.is_some_and(|at| now < at);
+        // A failure during the start is remembered from its end, or it could expire before a probe has confirmed it.
+        let refused = refused.map(|at| started.map_or(at, |started| at.max(started)));
         let accepts = refused.is_none_or(|at| now - at >= FAILING_MEMORY);
-        let is_starting = !self.has_accepted() && now < self.since + FAILING_START;
         (!is_starting && (!accepts || self.streak.is_long(now))).then(|| Suspect {
             service: service.to_owned(),
             address: address.to_string(),
@@ -219,6 +222,18 @@ mod tests {
         let now = outcomes.since;
         outcomes.accept();
         assert!(outcomes.suspect("/web", &"a:80", Some(now), now).is_some());
+    }
+
+    #[test]
+    fn a_failure_during_the_start_is_remembered_in_full_afterwards() {
+        let outcomes = Outcomes::default();
+        let at = |seconds| outcomes.since + Duration::from_secs(seconds);
+        let is_suspect = |now| {
+            outcomes
+                .suspect("/web", &"a:80", Some(at(2)), at(now))
+                .is_some()
+        };
+        assert_eq!([29, 30, 59, 60].map(is_suspect), [false, true, true, false]);
     }
 
     #[test]
