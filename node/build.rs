@@ -13,7 +13,8 @@ fn main() {
     let said = |name: &str| env::var(name).unwrap_or_default();
     let flags = said("CARGO_ENCODED_RUSTFLAGS");
     // Other linkers take minutes to process the layout script, or do not support it.
-    let is_usual = said("RUSTC_LINKER").is_empty() && !flags.contains("link");
+    let choices = ["linker", "fuse-ld", "link-self-contained"];
+    let is_usual = said("RUSTC_LINKER").is_empty() && !choices.iter().any(|it| flags.contains(it));
     let has_lld = said("TARGET") == "x86_64-unknown-linux-gnu" && is_usual;
     // cargo-zigbuild links with Zig's copy of lld.
     let is_chosen = flags.contains("-fuse-ld=lld") || said("RUSTC_LINKER").contains("zigcc");
