@@ -191,6 +191,11 @@ impl Services {
         });
         actions.stop.extend(strays.map(|member| member.id));
         drop(active);
+        if row.goal.spec.has_volumes() && now.level.supports(Feature::ProcessAwareReturns) {
+            let premature = rolling::pending_beside_placed(&members);
+            let premature = Vec::from_iter(premature.filter(|id| !actions.stop.contains(id)));
+            actions.stop.extend(premature);
+        }
         self.mark_steady(service, &members, *now);
         let drops_pending = actions.stop.iter().any(|id| self.instances.is_pending(id));
         for id in actions.stop {

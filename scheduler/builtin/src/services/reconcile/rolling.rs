@@ -134,6 +134,18 @@ impl<'a> Replica<'a> {
     }
 }
 
+/// The pending instances whose index also has a placed one, such as an orphan that was reported late. With volumes, a
+/// launch would add a second writer.
+pub(super) fn pending_beside_placed(members: &[Member]) -> impl Iterator<Item = InstanceId> {
+    let is_pending = |it: &Member| it.progress == Progress::Pending;
+    let indexes = members.chunk_by(|a, b| a.index == b.index);
+    let occupied = indexes.filter(move |all| !all.iter().all(is_pending));
+    occupied
+        .flatten()
+        .filter(move |it| is_pending(it))
+        .map(|it| it.id)
+}
+
 /// The result of one pass.
 #[derive(Debug, Default)]
 pub(super) struct Actions {

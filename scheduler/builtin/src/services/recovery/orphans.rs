@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use shoal_api::check::{CheckKind, Findings};
 use shoal_api::{
-    AgentId, Bug, InstanceId, ServiceId, ServiceSpec, TaskSpec, TaskState, Terms, Timestamp,
+    AgentId, Bug, Feature, InstanceId, ServiceId, ServiceSpec, TaskSpec, TaskState, Terms,
+    Timestamp,
 };
 
 use crate::Fleet;
@@ -139,6 +140,10 @@ impl Services {
             stage: Stage::Placed(Box::new(orphan.placed(spec, *now))),
         };
         self.instances.insert(id, row);
+        if now.level.supports(Feature::ProcessAwareReturns) {
+            // Its agent may report only that it runs, which reconciles no steady service.
+            self.steady.remove(&id.service);
+        }
         let index = orphan.variable(INDEX_VARIABLE);
         let index = match now.bugs.has(Bug::ForgetOrphanIndex) {
             true => self.free_indexes(id.service, 1).pop(),

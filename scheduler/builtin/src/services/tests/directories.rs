@@ -318,13 +318,11 @@ fn a_companion_follows_a_tie_but_does_not_wait_for_it() {
     assert_eq!(world.agents_of("/shop/hub"), [2]);
 }
 
-#[test]
-fn a_service_from_after_the_backup_stays_with_its_orphan() {
-    let (_, task) = running(database(1, COMPOSE));
-    let (mut world, mut out) = (three_agents(), Vec::new());
-    let (instance, agents) = (InstanceId::parse(&task).unwrap(), world.agents.list.clone());
+/// The last agent reports this task after a restore.
+fn adopt(world: &mut World, task: &str) {
+    let (instance, agents) = (InstanceId::parse(task).unwrap(), world.agents.list.clone());
     let spec = shoal_api::TaskSpec {
-        id: shoal_api::TaskId::new(&task).unwrap(),
+        id: shoal_api::TaskId::new(task).unwrap(),
         name: "db".into(),
         resources: Resources::new(),
         command: None,
@@ -346,9 +344,41 @@ fn a_service_from_after_the_backup_stays_with_its_orphan() {
         .services
         .counters
         .set(Counter::LastInstance, instance.number);
-    (world.services).adopt(&orphan, world.now.with(&world.agents), &mut out);
+    (world.services).adopt(&orphan, world.now.with(&world.agents), &mut Vec::new());
+}
+
+#[test]
+fn a_service_from_after_the_backup_stays_with_its_orphan() {
+    let (_, task) = running(database(1, COMPOSE));
+    let mut world = three_agents();
+    adopt(&mut world, &task);
     world.status(&task, TaskState::Running);
     world.set(&[("/shop/db", database(1, COMPOSE))]).unwrap();
     assert_eq!(world.place().len(), 1);
     assert_eq!(world.agents_of("/shop/db"), [2]);
+}
+
+#[test]
+fn a_pending_instance_waits_for_a_late_orphan_with_its_volume() {
+    let mut spec = defined(1, COMPOSE);
+    spec.demands.push(Demand::NamedVolumes(vec![NamedMount {
+        name: "/shop/data".into(),
+        at: "/data".into(),
+        read_only: false,
+        no_copy: false,
+        created: 0,
+    }]));
+    let (_, task) = running(spec.clone());
+    let task: Arc<str> = task.replace("01._app", "63._app").into();
+    let mut world = three_agents();
+    world.set(&[("/shop/db", spec)]).unwrap();
+    adopt(&mut world, &task);
+    let service = InstanceId::parse(&task).unwrap().service;
+    let (trigger, now) = (
+        crate::services::Trigger::Progress,
+        world.now.with(&world.agents),
+    );
+    (world.services).reconcile_after(trigger, service, now, &mut Vec::new());
+    assert!(world.place().is_empty());
+    assert_eq!(world.replace(&task).len(), 1);
 }
