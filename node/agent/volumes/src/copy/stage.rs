@@ -47,8 +47,19 @@ pub(super) struct Stage {
 
 impl Stage {
     pub fn open(directory: PathBuf, timeout: Duration) -> io::Result<Stage> {
-        create_private_directory(&directory)?;
-        let _lock = lock(&directory, File::try_lock, timeout)?;
+        let start = Instant::now();
+        // The previous holder may delete the directory before it releases the lock.
+        let _lock = loop {
+            let left = timeout.saturating_sub(start.elapsed());
+            let locked = create_private_directory(&directory)
+                .and_then(|()| lock(&directory, File::try_lock, left));
+            match locked {
+                Err(error) if error.kind() == io::ErrorKind::NotFound && !left.is_zero() => {
+                    thread::sleep(limits::COPY_LOCK_POLL);
+                }
+                locked => break locked?,
+            }
+        };
         let record = if_present(fs::read(directory.join(RECORD)))?.unwrap_or_default();
         let record = Record::decode(&record[..])?;
         Ok(Stage {
@@ -138,7 +149,7 @@ fn fenced(Fence { transfer, attempt }: Fence) -> io::Error {
     ))
 }
 
-/// Locks a directory.
+/// Locks a directory. Fails with `NotFound` if it is missing, or if the previous holder has deleted it.
 pub(super) fn lock(
     directory: &Path,
     try_lock: fn(&File) -> Result<(), TryLockError>,
@@ -147,13 +158,13 @@ pub(super) fn lock(
     let (handle, start) = (File::open(directory)?, Instant::now());
     loop {
         match try_lock(&handle) {
-            // The previous holder may have deleted it.
             Ok(()) if handle.metadata()?.nlink() > 0 => return Ok(handle),
+            Ok(()) => return Err(io::ErrorKind::NotFound.into()),
             Err(TryLockError::Error(error)) => return Err(error),
             Err(TryLockError::WouldBlock) if start.elapsed() < timeout => {
                 thread::sleep(limits::COPY_LOCK_POLL)
             }
-            Ok(()) | Err(TryLockError::WouldBlock) => {
+            Err(TryLockError::WouldBlock) => {
                 return Err(Failure::Unavailable
                     .error("another copy is using this data; try again when it has finished"));
             }

@@ -445,6 +445,23 @@ fn damage_in_a_snapshot_is_detected_and_not_inherited() {
 }
 
 #[test]
+fn exports_of_one_volume_wait_for_each_other() {
+    let rig = Rig::new();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for _ in 0..5 {
+                    let mut tar = Vec::new();
+                    rig.copies.export(&rig.origin, &FROZEN, &mut tar).unwrap();
+                    assert!(archive::is_complete(&tar));
+                }
+            });
+        }
+    });
+    assert_eq!(fs::read_dir(&rig.copies.staging).unwrap().count(), 0);
+}
+
+#[test]
 fn an_export_can_be_imported_and_leaves_no_staging() {
     let (rig, mut tar) = (Rig::new(), archive::heartbeat());
     set_attribute(&rig.source.join("table"));
