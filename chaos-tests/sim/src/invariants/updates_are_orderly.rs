@@ -119,9 +119,17 @@ fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool 
     let is_unbound = services
         .index_of(id)
         .is_some_and(|own| active.all(|index| index != own));
+    // An orphan on such an agent may have an index that now belongs to another agent.
+    let is_excluded = || {
+        let placed = services.instance(id).and_then(InstanceRow::placed);
+        let mut bound = services.indexes.agents(id.service);
+        placed.is_some_and(|own| bound.all(|it| it.is_some_and(|agent| agent != own.agent)))
+    };
     home.is_some_and(|home| home.doomed)
-        || (is_unbound
-            && (goal.spec.kind == ServiceKind::Everywhere || goal.spec.has_dense_indexes()))
+        || match goal.spec.kind == ServiceKind::Everywhere {
+            true => is_unbound || is_excluded(),
+            false => is_unbound && goal.spec.has_dense_indexes(),
+        }
 }
 
 /// Whether a service has the same goal, and was not preempted.

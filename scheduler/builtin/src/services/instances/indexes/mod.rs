@@ -8,7 +8,7 @@ pub(crate) mod partial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::{FormatLevel, InstanceId};
+use shoal_api::{AgentId, FormatLevel, InstanceId};
 use shoal_ledger::{Proto, Table};
 
 use crate::services::compat::level3;
@@ -70,6 +70,12 @@ impl Indexes {
     /// The active indexes of a service, in ascending order.
     pub fn active(&self, service: u64) -> impl Iterator<Item = u32> {
         self.rows(service).map(|(index, _)| index)
+    }
+
+    /// The agent of each active index. Only system services bind their indexes to agents.
+    pub fn agents(&self, service: u64) -> impl Iterator<Item = Option<AgentId>> {
+        let rows = self.rows(service);
+        rows.map(|(_, row)| row.agent.map(AgentId::from))
     }
 
     pub(crate) fn rows(&self, service: u64) -> impl Iterator<Item = (u32, IndexRow)> {
