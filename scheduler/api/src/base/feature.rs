@@ -186,7 +186,8 @@ pub enum Feature {
     Reboots,
     /// The sets and the revisions of `shoal apply`.
     ApplySets,
-    /// Of two instances of one index, one that has no process stops first.
+    /// Of two instances of one index, one that has no process stops first. An adopted orphan triggers a reconciliation,
+    /// which drops the pending instance of its index if the two cannot overlap.
     ProcessAwareReturns,
 }
 

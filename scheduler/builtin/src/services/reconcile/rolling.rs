@@ -134,8 +134,8 @@ impl<'a> Replica<'a> {
     }
 }
 
-/// The pending instances whose index also has a placed one, such as an orphan that was reported late. With volumes, a
-/// launch would add a second writer.
+/// The pending instances whose index also has a placed one, such as an orphan that was reported late. In an exclusive
+/// service, a launch would add a second writer.
 pub(super) fn pending_beside_placed(members: &[Member]) -> impl Iterator<Item = InstanceId> {
     let is_pending = |it: &Member| it.progress == Progress::Pending;
     let indexes = members.chunk_by(|a, b| a.index == b.index);
@@ -326,12 +326,7 @@ impl Rollout<'_> {
 
     fn starts(&self, replicas: &[Replica<'_>]) -> Vec<(u32, Generation)> {
         let (goal, spec) = (self.goal, &self.goal.spec);
-        // Two instances of one index would share an agent, a volume, a host directory or a writable layer.
-        let is_exclusive = self.is_system()
-            || spec.has_volumes()
-            || goal.hands_over()
-            || spec.hands_over_export()
-            || self.hands_over_directories;
+        let is_exclusive = goal.is_exclusive() || self.hands_over_directories;
         let (mut vacant, mut updated, mut migrated) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas.iter().filter(|one| one.current().is_none()) {
             let start = match replica.target {

@@ -3,6 +3,7 @@
 use shoal_api::container::Setting;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::named::NamedMount;
+use shoal_api::nfs::NfsMount;
 use shoal_api::task::Demand;
 
 use super::*;
@@ -368,17 +369,49 @@ fn a_pending_instance_waits_for_a_late_orphan_with_its_volume() {
         no_copy: false,
         created: 0,
     }]));
+    assert_pending_waits_for_orphan(spec);
+}
+
+#[test]
+fn a_pending_instance_waits_for_a_late_orphan_with_its_host_directory() {
+    assert_pending_waits_for_orphan(database(1, COMPOSE));
+}
+
+#[test]
+fn a_pending_instance_waits_for_a_late_orphan_with_its_export() {
+    let mut spec = defined(1, COMPOSE);
+    spec.upgrade.surplus = 0;
+    let mount = Setting::Nfs(NfsMount {
+        export: "nas:/srv/db".into(),
+        at: "/data".into(),
+        read_only: false,
+        options: Vec::new(),
+    });
+    spec.demands.push(Demand::Container(vec![mount]));
+    assert_pending_waits_for_orphan(spec);
+}
+
+fn assert_pending_waits_for_orphan(spec: ServiceSpec) {
     let (_, task) = running(spec.clone());
     let task: Arc<str> = task.replace("01._app", "63._app").into();
     let mut world = three_agents();
     world.set(&[("/shop/db", spec)]).unwrap();
     adopt(&mut world, &task);
-    let service = InstanceId::parse(&task).unwrap().service;
+    let instance = InstanceId::parse(&task).unwrap();
+    let seen = Seen {
+        reason: None,
+        task: &task,
+        state: TaskState::Running,
+        findings: Findings::default(),
+        message: &Arc::from(""),
+        networks: &[],
+    };
     let (trigger, now) = (
         crate::services::Trigger::Progress,
         world.now.with(&world.agents),
     );
-    (world.services).reconcile_after(trigger, service, now, &mut Vec::new());
+    (world.services).presume_healthy(instance, &seen, now, &mut Vec::new());
+    (world.services).reconcile_after(trigger, instance.service, now, &mut Vec::new());
     assert!(world.place().is_empty());
     assert_eq!(world.replace(&task).len(), 1);
 }
