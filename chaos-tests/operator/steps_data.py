@@ -48,14 +48,17 @@ def move_volume(op: Operator) -> None:
 
 @weighted(3)
 def return_to_snapshot(op: Operator) -> None:
-    """Takes a snapshot, and later imports it into the stopped database."""
+    """Takes a snapshot, reads it in four terminals at once, and later imports it into the stopped database."""
     project = op.project(has_one_volume)
     database = project.services["db"]
     rows = set(op.clients.acknowledged[database.key])
     op.terminal.must(f"shoal volumes snapshot {database.id}", project.name)
     snapshot = op.snapshots(project)[-1]["id"]
     archive = f"{project.name}-{op.number}.tar"
+    readers = [op.terminal.start(f"shoal volumes files {database.id} --at {snapshot}", project.name) for _ in range(3)]
     op.terminal.must(f"shoal volumes export {database.id} {archive} --snapshot {snapshot}", project.name)
+    codes = [it.wait(150) for it in readers]
+    require(not any(codes), Judge.TRUTH, "readers of one snapshot disturb each other", codes)
     op.judges.watch(1)
     op.change(f"shoal scale {database.id} 0", project.edit("db", instances=0), spares=project.keys - {database.key})
     op.judges.excused.add(Harm(Kind.LOST, database.key))
