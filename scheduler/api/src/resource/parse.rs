@@ -35,7 +35,16 @@ impl Resources {
             };
             list.push(Resource::on(Arc::from(name), value, terms));
         }
-        Resources::from_list(list)
+        let all = Resources::from_list(list)?;
+        // Repeated names add up.
+        let is_too_large = |it: &Resource| match it.value {
+            Value::Scalar(sum) => Amount::from_f64(sum.as_f64()) != Some(sum),
+            Value::Ranges(_) | Value::Set(_) => false,
+        };
+        if all.iter().any(is_too_large) {
+            return Err(malformed("the sum of a scalar is too large"));
+        }
+        Ok(all)
     }
 }
 
@@ -141,6 +150,13 @@ mod tests {
             "cpus:4; mem:1024; names:{a, b}; ports:[31000-32000]"
         );
         assert_eq!(all.scalar("cpus"), Amount(4000));
+    }
+
+    #[test]
+    fn a_sum_has_the_limit_of_a_single_scalar() {
+        assert_eq!(parse("mem:4e12;mem:4e12"), parse("mem:8e12"));
+        assert!(Resources::parse("mem:1e13").is_err());
+        assert!(Resources::parse("mem:5e12;mem:5e12").is_err());
     }
 
     #[test]
