@@ -11,6 +11,7 @@ use shoal_api::{AgentId, Index, InstanceId};
 use shoal_builtin::services::{Fate, InstanceRow, Placed, ServiceRow};
 use shoal_master::State;
 
+use super::updates_are_orderly::has_lost_its_place;
 use super::{Fact, Invariant};
 
 /// The invariant's name in reports.
@@ -75,7 +76,8 @@ impl DrainsKeepMinimum {
                 fate: Fate::Stays,
                 ..is.clone()
             };
-            if moves && was.serves() && is_healthy.serves() {
+            let is_removed = has_lost_its_place(&after.services, &service.goal, id);
+            if moves && !is_removed && was.serves() && is_healthy.serves() {
                 stopped = Some(id);
             }
         }

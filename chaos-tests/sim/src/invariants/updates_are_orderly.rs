@@ -108,9 +108,9 @@ impl UpdatesAreOrderly {
     }
 }
 
-/// Whether an instance stops for a reason other than an update: its agent no longer matches its system service, its
+/// Whether an instance stops for a reason other than an update or a drain: its agent no longer matches its system service, its
 /// shard is removed, or an orphan shows that its volumes were given up after the backup.
-fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool {
+pub(super) fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool {
     let home = services
         .volumes
         .home_of(id)
