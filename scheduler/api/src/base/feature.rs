@@ -189,6 +189,8 @@ pub enum Feature {
     /// Of two instances of one index, one that has no process stops first. An adopted orphan triggers a reconciliation,
     /// which drops the pending instance of its index if the two cannot overlap.
     ProcessAwareReturns,
+    /// An update keeps an instance while the agent with its data takes no new tasks.
+    StrandedInstances,
 }
 
 impl Feature {

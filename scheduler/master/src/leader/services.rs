@@ -31,7 +31,8 @@ pub(super) fn preempt(replica: &mut Replica, time: Instant) {
     }
 }
 
-/// Proposes a command if a system service no longer matches the agents, or a restore has stalled a removal.
+/// Proposes a command if a system service no longer matches the agents, a restore has stalled a removal, or an update
+/// can continue on an agent that takes tasks again.
 pub(super) fn sync_system_services(replica: &mut Replica, deadlines: &mut Deadlines) {
     register_waits(&replica.state, deadlines);
     let command = if level1::counts_instances(replica.state.level()) {
@@ -42,6 +43,7 @@ pub(super) fn sync_system_services(replica: &mut Replica, deadlines: &mut Deadli
         let now = Moment::new(deadlines.ledger_time, replica.wall).with(&fleet);
         let mut outdated = replica.state.services.outdated_system_services(now);
         outdated.extend(replica.state.services.stalled_removals(*now));
+        outdated.extend(replica.state.services.resumable_updates(now));
         (!outdated.is_empty()).then_some(ServicesCommand::SyncAgents(outdated))
     };
     if let Some(command) = command {

@@ -10,7 +10,7 @@ use shoal_builtin::services::{
 };
 use shoal_controllers::health::Assessor;
 use shoal_http::reply::{self, Reply};
-use shoal_master::Request;
+use shoal_master::{Request, State};
 use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::deployments::{Deployment, DeploymentList, StepProgress};
@@ -34,7 +34,7 @@ pub(super) async fn deployments(call: &Call<'_>) -> Outcome {
         let assessor = Assessor::new(view);
         let rows = page
             .into_iter()
-            .map(|(id, row)| describe(services, &assessor, id, row));
+            .map(|(id, row)| describe(&view.state, &assessor, id, row));
         DeploymentList {
             deployments: rows.collect(),
             total,
@@ -54,7 +54,7 @@ pub(super) async fn deployment(call: &Call<'_>, id: &str) -> Outcome {
     let row = row.ok_or_else(|| unknown(&id.to_string()))?;
     Ok(listing(
         &view,
-        &describe(services, &Assessor::new(&view), id, row),
+        &describe(&view.state, &Assessor::new(&view), id, row),
     ))
 }
 
@@ -81,12 +81,14 @@ fn service_ids(row: &DeploymentRow) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn describe(
-    services: &Services,
+    state: &State,
     assessor: &Assessor<'_>,
     id: DeploymentId,
     row: &DeploymentRow,
 ) -> Deployment {
-    let gate = row.step().iter().find_map(|it| services.gate(it.number));
+    let (services, fleet) = (&state.services, state.fleet());
+    let wait = |it: &Action| services.deployment_wait(it.number, state.level(), &fleet);
+    let gate = row.step().iter().find_map(wait);
     let (state, why) = match &row.done {
         Done::Not if row.paused.is_some() => ("paused", row.paused.as_deref()),
         Done::Not if services.awaits_promotion(id) => ("stopped", None),

@@ -81,7 +81,7 @@ fn deployment(inspector: &Inspector<'_>, service: &ServiceId) -> Option<Deployme
         actions.any(|action| action.service == *service)
     })?;
     Some(deployments::describe(
-        services,
+        &inspector.view.state,
         &inspector.assessor,
         id,
         row,

@@ -354,7 +354,9 @@ impl<'a> Inspector<'a> {
         (number, deployment): Deployment<'_>,
     ) -> RolloutStatus {
         let services = &self.view.state.services;
-        let (undone, gate) = (deployment.undoes.as_deref(), services.gate(row.number));
+        let (level, fleet) = (self.view.state.level(), self.view.state.fleet());
+        let undone = deployment.undoes.as_deref();
+        let gate = services.deployment_wait(row.number, level, &fleet);
         let (state, reason) = match &deployment.done {
             Done::Not if deployment.paused.is_some() => ("paused", deployment.paused.as_deref()),
             Done::Not if services.awaits_promotion(number) => ("canary", None),

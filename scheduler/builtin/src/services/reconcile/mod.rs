@@ -6,6 +6,7 @@ mod balance;
 mod counts;
 mod rolling;
 pub(super) mod steady;
+mod stranded;
 pub(super) mod system;
 
 use std::cmp::Reverse;
@@ -159,6 +160,7 @@ impl Services {
             range: self.indexes.range_of(row),
             fleet: now.fleet,
             total: members.len(),
+            stranded: self.stranded(row, now.level, now.fleet),
             hands_over_directories: self.hands_over_directories(row.number, &row.goal.spec),
         };
         let mut actions = rollout.decide(Replica::all(self.indexes.rows(row.number), members));

@@ -185,6 +185,8 @@ pub(super) struct Rollout<'a> {
     pub(super) total: usize,
     /// The starts that wait for the backoff of their index, or that its restart limit forbids.
     pub(super) delayed: BTreeSet<(u32, Generation)>,
+    /// The serving instances whose replacement needs an agent that takes no new tasks.
+    pub(super) stranded: BTreeSet<InstanceId>,
     /// Whether the single instance stays with its host directories.
     pub(super) hands_over_directories: bool,
 }
@@ -294,7 +296,9 @@ impl Rollout<'_> {
                 let is_up_to_date = replica.is_up_to_date(member);
                 if (is_up_to_date && !member.is_migrating) || member.progress == Progress::Pending {
                     stop.push(member.id);
-                } else if replica.readiness != Readiness::Ready {
+                } else if replica.readiness != Readiness::Ready
+                    || (self.stranded.contains(&member.id) && !is_replaced)
+                {
                     // A replacement could not start there.
                 } else if member.progress == Progress::Placed
                     || (member.progress == Progress::Watched && is_replaced)

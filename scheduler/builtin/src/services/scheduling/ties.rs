@@ -85,6 +85,16 @@ impl Services {
         })
     }
 
+    /// Whether an agent has volumes, host directories or files to carry over that tie the service's instances to it.
+    pub(crate) fn has_data_on(&self, row: &ServiceRow, agent: AgentId, fleet: &dyn Fleet) -> bool {
+        let spec = &row.goal.spec;
+        self.lookup(row.number).is_some_and(|(id, _)| {
+            self.volume_agents_of(id, spec).any(|it| it == agent)
+                || self.directory_agent(id, spec, fleet) == Some(agent)
+                || self.volumes.carry_agent(row.number) == Some(agent)
+        })
+    }
+
     fn own_location(&self, id: &ServiceId) -> Option<&Location> {
         self.volumes.directories.of(id).next().map(|(_, it)| it)
     }

@@ -34,6 +34,18 @@ fn database(config: u64, keys: &str) -> ServiceSpec {
     mounting("/srv/db", config, keys)
 }
 
+fn with_volume(config: u64) -> ServiceSpec {
+    let mut spec = defined(config, COMPOSE);
+    spec.demands.push(Demand::NamedVolumes(vec![NamedMount {
+        name: "/shop/data".into(),
+        at: "/data".into(),
+        read_only: false,
+        no_copy: false,
+        created: 0,
+    }]));
+    spec
+}
+
 fn container(mut spec: ServiceSpec) -> ServiceSpec {
     let rules = Demand::Container(vec![Setting::DockerRules]);
     spec.demands.push(rules);
@@ -80,6 +92,20 @@ impl World {
     fn replace(&mut self, task: &Arc<str>) -> Vec<Arc<str>> {
         self.status(task, TaskState::Killed);
         self.place()
+    }
+
+    /// Reports that all prefetches have succeeded, and returns their number.
+    fn confirm_prefetches(&mut self) -> usize {
+        let all = self.services.prefetches(self.now.with(&self.agents));
+        for prefetch in &all {
+            let confirmed = shoal_ledger::Proto(crate::services::Prefetched {
+                deployment: prefetch.deployment,
+                service: prefetch.service,
+                error: None,
+            });
+            self.apply(ServicesCommand::Prefetched(confirmed)).unwrap();
+        }
+        all.len()
     }
 
     fn delete(&mut self, path: &str) {
@@ -169,13 +195,7 @@ fn a_directory_on_a_network_mount_binds_nothing() {
 fn an_update_stops_the_old_instance_first_and_a_removal_keeps_the_agent() {
     let (mut world, _) = running(database(1, COMPOSE));
     world.set(&[("/shop/db", database(2, COMPOSE))]).unwrap();
-    let prefetch = (world.services.prefetches(world.now.with(&world.agents))).remove(0);
-    let confirmed = shoal_ledger::Proto(crate::services::Prefetched {
-        deployment: prefetch.deployment,
-        service: prefetch.service,
-        error: None,
-    });
-    world.apply(ServicesCommand::Prefetched(confirmed)).unwrap();
+    assert_eq!(world.confirm_prefetches(), 1);
     assert!(world.agents_of("/shop/db").is_empty());
     world.place();
     assert_eq!((world.agents_of("/shop/db"), world.most), (vec![2], 1));
@@ -361,15 +381,7 @@ fn a_service_from_after_the_backup_stays_with_its_orphan() {
 
 #[test]
 fn a_pending_instance_waits_for_a_late_orphan_with_its_volume() {
-    let mut spec = defined(1, COMPOSE);
-    spec.demands.push(Demand::NamedVolumes(vec![NamedMount {
-        name: "/shop/data".into(),
-        at: "/data".into(),
-        read_only: false,
-        no_copy: false,
-        created: 0,
-    }]));
-    assert_pending_waits_for_orphan(spec);
+    assert_pending_waits_for_orphan(with_volume(1));
 }
 
 #[test]
@@ -414,4 +426,36 @@ fn assert_pending_waits_for_orphan(spec: ServiceSpec) {
     (world.services).reconcile_after(trigger, instance.service, now, &mut Vec::new());
     assert!(world.place().is_empty());
     assert_eq!(world.replace(&task).len(), 1);
+}
+
+#[test]
+fn an_update_keeps_an_instance_while_the_agent_with_its_data_is_cordoned() {
+    for version in [with_volume, |config| database(config, COMPOSE)] {
+        let (mut world, task) = running(version(1));
+        let agent = world.agents.list[2].0;
+        (world.services.volumes.named).bind("/shop/data", agent, 1, &[]);
+        let service = InstanceId::parse(&task).unwrap().service;
+        let resumable = |world: &World| {
+            let now = world.now.with(&world.agents);
+            world.services.resumable_updates(now)
+        };
+        let wait = |world: &World| {
+            (world.services).deployment_wait(service, world.now.level, &world.agents)
+        };
+        world.agents.cordoned = [2].into();
+        world.set(&[("/shop/db", version(2))]).unwrap();
+        world.confirm_prefetches();
+        world.converge();
+        assert_eq!(world.configs("/shop/db"), [(1, 1)]);
+        assert!(resumable(&world).is_empty());
+        assert!(wait(&world).is_some());
+
+        world.agents.cordoned.clear();
+        assert_eq!(resumable(&world), [service]);
+        (world.apply(ServicesCommand::SyncAgents(vec![service]))).unwrap();
+        assert!(resumable(&world).is_empty());
+        world.converge();
+        assert_eq!(world.configs("/shop/db"), [(2, 1)]);
+        assert_eq!(wait(&world), None);
+    }
 }
