@@ -3,7 +3,7 @@
 import json
 
 from draws import InapplicableError
-from driver import Operator, weighted
+from driver import WAIT, Operator, weighted
 from harms import Harm, Judge, Kind, announced, require
 from projects import Project
 from testbed import until
@@ -44,6 +44,22 @@ def move_volume(op: Operator) -> None:
     op.judges.replaceable |= {database.key}
     if move(op, project, target):
         move(op, project, source.name)
+
+
+@weighted(2)
+def restart_while_cordoned(op: Operator) -> None:
+    """The database must run until its machine can start the replacement."""
+    project = op.project(has_volume)
+    database = project.services["db"]
+    old = op.clients.facts.of(database.key)[0]
+    op.terminal.must(f"shoal cordon {old.machine.name}")
+    op.judges.replaceable |= project.keys
+    command = op.terminal.start(f"shoal restart {database.id} {WAIT}", project.name)
+    op.judges.watch(5)
+    require(old.exists(), Judge.SERVICE, "an update stops an instance that it cannot replace", database.key)
+    op.terminal.must(f"shoal uncordon {old.machine.name}")
+    require(command.wait(150) == 0, Judge.SERVICE, "an update does not continue after `uncordon`", database.key)
+    require(not old.exists(), Judge.TRUTH, "`restart` leaves an old process", database.key)
 
 
 @weighted(3)
