@@ -324,7 +324,7 @@ impl Agent {
             false => Link::Disconnected,
         };
         let now = self.io.now;
-        let trust = |clock: &Clock| (clock.is_trusted(), clock.is_witnessed());
+        let trust = |it: &Clock| (it.is_trusted(), it.is_witnessed(), it.is_contradicted());
         let (time, was) = (self.clock.best(now), trust(&self.clock));
         learn(&mut self.clock, link);
         let off = time.as_nanos().abs_diff(self.clock.best(now).as_nanos());

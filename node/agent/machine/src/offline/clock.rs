@@ -46,6 +46,8 @@ pub(crate) struct Clock {
     began: Instant,
     /// Since when the agent has had a session.
     joined: Option<Instant>,
+    /// When a new job last contradicted the estimate, unless a sample has confirmed the estimate since.
+    contradicted: Option<Instant>,
     is_trusted: bool,
 }
 
@@ -64,6 +66,7 @@ impl Clock {
             floor: reading(known),
             began: now,
             joined: None,
+            contradicted: None,
             is_trusted: true,
         }
     }
@@ -94,12 +97,27 @@ impl Clock {
         self.witnessed.is_some()
     }
 
-    /// Until when runs must wait for a witness, because the clock may have jumped ahead and a claimed time never
-    /// repeats. `known` is another lower bound for the time.
+    pub fn is_contradicted(&self) -> bool {
+        self.contradicted.is_some()
+    }
+
+    /// Until when runs must wait for a witness, because the estimate may be ahead and a claimed time never repeats.
+    /// `known` is another lower bound for the time.
     pub fn doubted_until(&self, now: Instant, known: Timestamp) -> Option<Instant> {
-        let until = self.began + limits::WITNESS_WAIT;
         let has_leapt = self.own(now) > self.floor.by(now).max(known) + limits::CLOCK_LEAP;
-        (now < until && self.witnessed.is_none() && has_leapt).then_some(until)
+        let after_start = self.began + limits::WITNESS_WAIT;
+        let after_start = (self.witnessed.is_none() && has_leapt).then_some(after_start);
+        let after_job = self.contradicted.map(|at| at + limits::WITNESS_AGE);
+        after_start.max(after_job).filter(|until| now < *until)
+    }
+
+    /// Takes the latest time in a job that this agent has not run since a master assigned it. If that time fits the
+    /// machine's clock, it contradicts a later estimate: every clock may have been corrected since the estimate was made.
+    pub fn add_assignment(&mut self, now: Instant, known: Timestamp) {
+        let horizon = self.own(now) + limits::CLOCK_SKEW;
+        if known <= horizon && horizon < self.best(now) {
+            self.contradicted = Some(now);
+        }
     }
 
     /// Takes a reading of the machine's clock.
@@ -116,6 +134,9 @@ impl Clock {
         }
         self.witnesses.push_back((node, Reading { at: now, time }));
         self.vote(now, link);
+        if is_near(time, self.best(now)) {
+            self.contradicted = None;
+        }
     }
 
     /// Raises the lower bound to the time that jobs are using, once witnesses have had time to contradict it.
@@ -170,6 +191,7 @@ impl Clock {
             // It is the only node: its master has the same clock.
             (self.floor, self.witnessed, self.is_trusted) = (self.own, None, true);
         }
+        self.contradicted = self.contradicted.filter(|_| !self.is_trusted);
     }
 
     /// The wait until `time`, by the best estimate.

@@ -330,11 +330,14 @@ impl World {
 
     /// Delivers another member's sample of the correct time.
     fn witness(&mut self) {
-        let time = Timestamp::from_nanos(self.wall().as_nanos() - self.ahead * SECOND);
-        self.step(Input::Witness {
-            node: NodeId(9),
-            time,
-        });
+        self.sample(9, 0);
+    }
+
+    /// Delivers the sample of a member whose clock is `ahead` seconds ahead.
+    fn sample(&mut self, node: u128, ahead: i64) {
+        let time = Timestamp::from_nanos(self.wall().as_nanos() + (ahead - self.ahead) * SECOND);
+        let node = NodeId(node);
+        self.step(Input::Witness { node, time });
         self.run_until_idle();
     }
 
@@ -577,6 +580,55 @@ fn a_job_runs_by_the_best_time_that_is_known() {
     world.pass(10);
     assert!(world.agent.trusts_clock());
     assert_eq!(world.started, [(10, 0), (20, 0), (30, 0), (40, 0)]);
+}
+
+/// A connected agent that receives a job just after its clock was set back by two hours.
+fn with_job_after_correction() -> World {
+    let mut world = World::new();
+    world.connect();
+    world.ahead = 7_200;
+    world.pass(12);
+    (1..=3).for_each(|node| world.sample(node, 7_200));
+    world.ahead = 0;
+    world.pass(1);
+    assert!(!world.agent.trusts_clock());
+    world.command(|fence| MasterMessage::Launch {
+        fence,
+        assignment: Arc::new(assignment(job(0))),
+    });
+    world.confirm_updates();
+    world
+}
+
+#[test]
+fn a_new_job_does_not_follow_samples_from_before_a_correction() {
+    let mut world = with_job_after_correction();
+    world.sample(1, 0);
+    world.pass(1);
+    assert_eq!(world.started, []);
+    (2..=3).for_each(|node| world.sample(node, 0));
+    world.end(DONE);
+    world.pass(6);
+    assert_eq!(world.started, [(10, 0), (20, 0)]);
+}
+
+#[test]
+fn a_new_job_does_not_follow_a_time_that_was_saved_before_a_correction() {
+    let mut world = with_job_after_correction();
+    world.disk.push(Record::Time(at(7_212)));
+    world.crash();
+    world.connect();
+    world.pass(9);
+    assert_eq!(world.started, []);
+    world.pass(2);
+    assert_eq!(world.started, [(20, 0)]);
+}
+
+#[test]
+fn a_new_job_follows_the_other_members_once_a_sample_confirms_their_time() {
+    let mut world = with_job_after_correction();
+    world.sample(1, 7_200);
+    assert_eq!(world.started, [(7_210, 0)]);
 }
 
 #[test]

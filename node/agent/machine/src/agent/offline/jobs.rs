@@ -97,6 +97,13 @@ impl Agent {
         if self.store[pin].state() != TaskState::Running {
             inherit_mark(&mut self.store, &self.site, &mut self.io, pin);
         }
+        let taken = self.jobs.stored_progress(&self.store, pin).taken;
+        if let Some(job) = self.store[pin].spec().local_job()
+            && taken == job.progress.taken
+        {
+            let known = job.written.max(taken.unwrap_or_default());
+            self.clock.add_assignment(self.io.now, known);
+        }
         self.report_running(pin, self.timestamp());
         if self.store.is_lane_pin(pin) {
             return self.lanes.sync_pin(&self.store, pin);
