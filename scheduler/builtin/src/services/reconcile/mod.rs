@@ -193,7 +193,7 @@ impl Services {
         });
         actions.stop.extend(strays.map(|member| member.id));
         drop(active);
-        if row.goal.is_exclusive() && now.level.supports(Feature::ProcessAwareReturns) {
+        if row.goal.is_replaced_in_place() && now.level.supports(Feature::ProcessAwareReturns) {
             let premature = rolling::pending_beside_placed(&members);
             let premature = Vec::from_iter(premature.filter(|id| !actions.stop.contains(id)));
             actions.stop.extend(premature);
@@ -335,17 +335,17 @@ impl Services {
 impl Goal {
     /// Whether a replacement needs the agent, the volumes, the export or the writable layer of its predecessor, and so
     /// cannot run beside it. Host directories depend on the ledger; see [`Services::hands_over_directories`].
-    fn is_exclusive(&self) -> bool {
+    fn is_replaced_in_place(&self) -> bool {
         self.spec.kind == ServiceKind::Everywhere
             || self.spec.has_volumes()
             || self.hands_over()
             || self.spec.hands_over_export()
     }
 
-    /// The minimum healthy count and the maximum count during an update. An exclusive service has no surge.
+    /// The minimum healthy count and the maximum count during an update. A replacement in place has no surge.
     pub fn bounds(&self) -> (u32, u32) {
         let (least, most) = self.spec.upgrade.bounds(self.instances);
-        if self.is_exclusive() {
+        if self.is_replaced_in_place() {
             let all = self.instances;
             return (least.min(all.saturating_sub(1)), all);
         }

@@ -330,7 +330,7 @@ impl Rollout<'_> {
 
     fn starts(&self, replicas: &[Replica<'_>]) -> Vec<(u32, Generation)> {
         let (goal, spec) = (self.goal, &self.goal.spec);
-        let is_exclusive = goal.is_exclusive() || self.hands_over_directories;
+        let is_in_place = goal.is_replaced_in_place() || self.hands_over_directories;
         let (mut vacant, mut updated, mut migrated) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas.iter().filter(|one| one.current().is_none()) {
             let start = match replica.target {
@@ -342,7 +342,7 @@ impl Rollout<'_> {
                 continue;
             }
             let mut placed = replica.members.iter();
-            if is_exclusive && placed.any(|one| one.progress != Progress::Pending) {
+            if is_in_place && placed.any(|one| one.progress != Progress::Pending) {
                 continue;
             }
             match replica.live().find(|one| one.progress >= Progress::Watched) {
