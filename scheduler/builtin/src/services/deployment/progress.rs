@@ -223,6 +223,9 @@ impl Services {
             .last_crash(id, row)
             .filter(|text| !text.is_empty());
         let why = match (failed, crash.filter(|_| !is_brief), goal.failures) {
+            (false, ..) if let Some(wait) = self.deployment_wait(service, now.level, now.fleet) => {
+                format!("{id} reached its deadline while {wait}")
+            }
             (false, ..) => reason(
                 now.level,
                 format!("{id} did not become healthy before the deadline"),

@@ -459,3 +459,18 @@ fn an_update_keeps_an_instance_while_the_agent_with_its_data_is_cordoned() {
         assert_eq!(wait(&world), None);
     }
 }
+
+#[test]
+fn an_update_that_times_out_on_a_cordoned_agent_says_so() {
+    let (mut world, _) = running(database(1, COMPOSE));
+    let (mut update, limit) = (database(2, COMPOSE), Duration::from_secs(60));
+    update.trial.limit = Some(limit);
+    world.agents.cordoned = [2].into();
+    world.set(&[("/shop/db", update)]).unwrap();
+    world.confirm_prefetches();
+    world.pass(limit);
+    let (_, last) = world.services.deployments.all().last().unwrap();
+    let why = last.undoes.as_deref().unwrap();
+    assert!(why.contains("cordoned"), "{why}");
+    assert_eq!(world.configs("/shop/db"), [(1, 1)]);
+}
