@@ -1,6 +1,7 @@
 """What people do to volumes, snapshots and backups."""
 
 import json
+import signal
 
 from draws import InapplicableError
 from driver import WAIT, Operator, weighted
@@ -48,14 +49,19 @@ def move_volume(op: Operator) -> None:
 
 @weighted(2)
 def restart_while_cordoned(op: Operator) -> None:
-    """The database must run until its machine can start the replacement."""
-    project = op.project(has_volume)
+    """The database must run until its machine can start the replacement, even if nodes restart in that time."""
+    project = op.project()
     database = project.services["db"]
     old = op.clients.facts.of(database.key)[0]
     op.terminal.must(f"shoal cordon {old.machine.name}")
     op.judges.replaceable |= project.keys
     command = op.terminal.start(f"shoal restart {database.id} {WAIT}", project.name)
     op.judges.watch(5)
+    restarted = {"none": [], "agent": [old.machine], "masters": [it for it in op.fleet.machines if it in op.fleet.masters]}
+    for machine in restarted[op.draws.pick("restarts", list(restarted))]:
+        op.terminal.note(f": restart the node of {machine.name}")
+        machine.restart_node(signal.SIGKILL)
+        op.judges.watch(5)
     require(old.exists(), Judge.SERVICE, "an update stops an instance that it cannot replace", database.key)
     op.terminal.must(f"shoal uncordon {old.machine.name}")
     require(command.wait(150) == 0, Judge.SERVICE, "an update does not continue after `uncordon`", database.key)
