@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::conditions;
 use shoal_agent::OVERLAP_MESSAGE;
 use shoal_api::Timestamp;
-use shoal_api::job::{Delivery, JobName, Overlap, Schedule, Switch, Trigger};
+use shoal_api::job::{Delivery, JobName, Overlap, Schedule, Step, Switch, Trigger};
 use shoal_builtin::jobs::site::HistoryEntry;
 use shoal_builtin::jobs::{EndedRow, Fate, JobRow, RunRow, Stage, calendar};
 use shoal_chronos::show;
@@ -55,7 +55,8 @@ impl Inspector<'_> {
             let names: Vec<&str> = stopped.map(|(name, _)| name.as_str()).collect();
             Some((shell_word(names.first()?), subject("job", names)))
         };
-        let ahead = subject_of(&|row| jobs.waits_for_clock(row, now)).map(|(first, subject)| {
+        let is_ahead = |row: &JobRow| jobs.waits_for_clock(row, now) && !self.misses_no_time(row);
+        let ahead = subject_of(&is_ahead).map(|(first, subject)| {
             let message = format!(
                 "{subject} scheduled ahead of the clock, which says {now}; if the clock is right, remove and apply \
                  each job again"
@@ -80,6 +81,18 @@ impl Inspector<'_> {
             )
         });
         ahead.into_iter().chain(stalled)
+    }
+
+    /// Whether a cron job is due at the next time of its expression, whichever clock it was written or has run under.
+    fn misses_no_time(&self, row: &JobRow) -> bool {
+        let Trigger::Schedule(schedule) = &row.spec.trigger else {
+            return false;
+        };
+        let pins = self.view.state.jobs.pins_of(row.number);
+        let mut taken = pins.map(|(_, pin)| pin.progress.taken).chain([row.taken]);
+        matches!(schedule.step, Step::Cron(_))
+            && row.next == calendar::following(schedule, self.observed.now)
+            && taken.all(|it| it < row.next)
     }
 
     fn blocked_schedule(&self, name: &JobName, row: &JobRow) -> Option<Problem> {

@@ -73,4 +73,8 @@ pub(super) fn clock_behind(case: &mut Case) {
     case.is_quiet();
     case.observe(|it| it.now = Timestamp::from_seconds(NOW.as_seconds() - 86_400.0));
     case.fires(Error, &[]);
+    // The wrong clock delays no time of this schedule.
+    case.apply(&job("schedule = '0 0 29 2 *'"));
+    case.observe(|it| it.now = Timestamp::from_seconds(NOW.as_seconds() - 86_400.0));
+    case.is_quiet();
 }
