@@ -31,6 +31,8 @@ struct Dark {
     lost: BTreeMap<InstanceId, AgentId>,
     /// The machines of their agents.
     machines: BTreeMap<AgentId, Machine>,
+    /// The indexes of the other kept instances.
+    reachable: BTreeMap<InstanceId, u32>,
 }
 
 impl Dark {
@@ -46,7 +48,10 @@ impl Dark {
         }
         let version = row.version;
         let machine = |agent: &AgentId| Some((*agent, state.offers.agent(*agent)?.info.machine()));
+        let reachable = kept.iter().filter(|id| !lost.contains_key(id));
+        let reachable = reachable.filter_map(|id| Some((*id, state.services.index_of(*id)?)));
         Dark {
+            reachable: reachable.collect(),
             machines: lost.values().filter_map(machine).collect(),
             since,
             version,
@@ -95,7 +100,12 @@ impl Dark {
         // A replacement is created with the index of the lost instance, and waits for an offer. An orphan that an agent
         // reports after a restore is placed from the start.
         let services = &state.services;
-        let mut new = next.kept.difference(&self.kept);
+        // Restarting a reachable instance that has just ended is allowed, even if a lost one has the same index.
+        let has_ended = |index: Option<u32>| {
+            (self.reachable.iter()).any(|(id, own)| Some(*own) == index && !next.kept.contains(id))
+        };
+        let new = next.kept.difference(&self.kept);
+        let mut new = new.filter(|id| !has_ended(services.index_of(**id)));
         let replacement = new.find(|id| {
             let mut lost = next.lost.keys();
             !is_placed(id) && lost.any(|lost| services.index_of(*lost) == services.index_of(**id))
