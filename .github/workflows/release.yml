@@ -1,4 +1,4 @@
-# Builds and publishes a release from a tag such as v0.5.0. This workflow has been linted, but has never run.
+# Builds and publishes a release from a tag such as v0.6.0. This workflow has been linted, but has never run.
 #
 # The environment `release` needs the secret RELEASE_KEY and the variable MAINTAINER; see node/packaging/release.
 # The secret UPGRADE_KEY, a minisign key without a password, is optional.

@@ -87,7 +87,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (
         &["cluster", "init"],
         &[
-            "shoal cluster init --ssh admin@host1 --release shoal-0.5.0",
+            "shoal cluster init --ssh admin@host1 --release shoal-0.6.0",
             "shoal cluster init --bind 10.0.0.1",
             "shoal cluster init --bind 127.0.0.1 --dir m1 --foreground",
             "shoal cluster init --config /etc/shoal/m1.toml",
@@ -96,7 +96,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (
         &["cluster", "join"],
         &[
-            "shoal cluster join --ssh admin@host2,admin@host3 --roles master,agent --release shoal-0.5.0",
+            "shoal cluster join --ssh admin@host2,admin@host3 --roles master,agent --release shoal-0.6.0",
             "shoal cluster join --bind 10.0.0.2 TOKEN",
             "shoal cluster join --bind eth0 --roles master --token-file /run/join-token",
         ],

@@ -191,6 +191,10 @@ pub enum Feature {
     ProcessAwareReturns,
     /// An update keeps an instance while the agent with its data takes no new tasks.
     StrandedInstances,
+
+    // Level 6.
+    /// The apply rules of level 6. Each `level5.rs` has the earlier ones.
+    Rules6,
 }
 
 impl Feature {
@@ -200,7 +204,8 @@ impl Feature {
             at if at < Self::Rules3 as u8 => 2,
             at if at < Self::Rules4 as u8 => 3,
             at if at < Self::ProcessExitReasons as u8 => 4,
-            _ => 5,
+            at if at < Self::Rules6 as u8 => 5,
+            _ => 6,
         })
     }
 

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The first release (major, minor) of each level, from level 1.
-const RELEASES: [(u64, u64); 5] = [(0, 1), (0, 2), (0, 3), (0, 4), (0, 5)];
+const RELEASES: [(u64, u64); 6] = [(0, 1), (0, 2), (0, 3), (0, 4), (0, 5), (0, 6)];
 
 /// The commands, tables and apply rules that a cluster uses. A cluster's level never falls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
