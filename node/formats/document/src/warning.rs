@@ -31,6 +31,9 @@ pub struct Warning {
     /// The command or the edit that avoids the problem.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub remedy: String,
+    /// For a refusal that the caller can override, the value for `accept`: `CODE:OBJECT`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub consent: String,
 }
 
 /// How serious a finding is.
@@ -97,6 +100,7 @@ impl Warning {
             objects: Vec::new(),
             message: message.into(),
             remedy: String::new(),
+            consent: String::new(),
         }
     }
 
@@ -108,6 +112,17 @@ impl Warning {
     /// A refusal without objects.
     pub fn refusal(code: Code, message: impl Into<String>) -> Warning {
         Warning::new(code, message).with_severity(Severity::Refusal)
+    }
+
+    /// Makes it a refusal that the caller overrides by accepting its code for `object`.
+    #[must_use]
+    pub fn unless_accepted(self, object: impl fmt::Display) -> Warning {
+        let code = serde_json::json!(self.code);
+        Warning {
+            severity: Severity::Refusal,
+            consent: format!("{}:{object}", code.as_str().unwrap_or_default()),
+            ..self
+        }
     }
 
     /// The same finding with another severity.
