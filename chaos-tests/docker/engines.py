@@ -92,7 +92,9 @@ class Shoal:
         return run(*line, env=self.cluster.environment, cwd=project.directory)
 
     def up(self, project: Project) -> str:
-        return self.command(project, "apply", "--remove-orphans", "compose.yaml")
+        # Docker starts a renamed service on new anonymous volumes without asking.
+        consent = f"--accept=volume_replaced:/{project.name}/new-app"
+        return self.command(project, "apply", "--remove-orphans", consent, "compose.yaml")
 
     def restart(self, project: Project) -> str:
         service = "db" if "sidecar" in project.shape else project.app.replace("_", "-")

@@ -66,7 +66,7 @@ class Scenario(Shop):
         self.shoal(*apply)
         # The open route is new, so only the plan of the whole change finds the harm.
         file.write_text(service("open", 'hostnames = ["a.test"]'))
-        self.refuses("--force-prune", *apply)
+        self.refuses("--accept route_unprotected:/admin", *apply)
         check("/open" not in self.shoal("services"), "a refused command has applied its files")
         self.shoal(*apply, "--force-prune")
         self.shoal("stop", "--wait", "open")

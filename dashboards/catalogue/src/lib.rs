@@ -248,6 +248,8 @@ catalogue! {
         "Project operations with several stages that this master ended while it led, by result: finished or failed.";
     CONSEQUENCES = Kind::Counter, "shoal_consequences_total", ["class"],
         "Warnings about the changes that this master accepted, by class. Dry runs do not count.";
+    REFUSED_CHANGES = Kind::Counter, "shoal_refused_changes_total", ["class"],
+        "Changes, plans and dry runs that this master refused because of their consequences, by the class of the worst one.";
     POST_START_HOOKS = Kind::Counter, "shoal_agent_post_start_hooks_total", ["result"],
         "Starts of tasks after which this node's agent ran post-start hooks, by result: ok, failed or timeout.";
     TASK_HOOKS = Kind::Counter, "shoal_agent_pre_stop_hooks_total", ["result"],

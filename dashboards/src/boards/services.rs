@@ -160,6 +160,15 @@ fn deployments() -> Row {
                 format!("sum by (class) ({})", rate(&catalogue::CONSEQUENCES, &[])),
             ),
             lines(
+                "Refused changes",
+                Unit::PerSecond,
+                "{{class}}",
+                format!(
+                    "sum by (class) ({})",
+                    rate(&catalogue::REFUSED_CHANGES, &[])
+                ),
+            ),
+            lines(
                 "Age of unfinished deployments",
                 Unit::Seconds,
                 "{{service}}",

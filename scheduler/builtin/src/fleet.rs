@@ -15,6 +15,11 @@ pub trait Fleet {
     /// Whether an agent accepts new tasks: it is connected, has disk space and is not cordoned.
     fn is_schedulable(&self, id: AgentId) -> bool;
 
+    /// Whether an agent has a session, even if it accepts no new tasks.
+    fn is_connected(&self, id: AgentId) -> bool {
+        self.is_schedulable(id)
+    }
+
     /// The resources that are free on an agent once its stopping tasks, and `replaced`, have exited.
     fn available(&self, id: AgentId, replaced: Option<InstanceId>) -> Resources;
 

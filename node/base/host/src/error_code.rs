@@ -47,6 +47,8 @@ codes! {
     NeedsForce = "needs_force",
     /// The change would give a volume a second writer, and `allow_second_writer` confirms it.
     SecondWriter = "second_writer",
+    /// The change would lose data or remove a protection, and `accept` confirms it.
+    NeedsConsent = "needs_consent",
     /// The agent does not have these resources free.
     InsufficientResources = "insufficient_resources",
     /// The request exceeds a size limit or a storage quota.

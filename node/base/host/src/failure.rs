@@ -46,6 +46,8 @@ pub struct Failure {
     pub error: String,
     /// What to do about it; may be empty.
     pub hint: String,
+    /// The values of `--accept` that override it.
+    pub accept: Vec<String>,
 }
 
 impl Failure {
@@ -69,6 +71,7 @@ impl Failure {
             code,
             error: error.into(),
             hint: hint.into(),
+            accept: Vec::new(),
         }
     }
 
@@ -85,7 +88,11 @@ impl Failure {
 
     /// Its form in JSON output.
     pub fn to_json(&self) -> serde_json::Value {
-        serde_json::json!({ "code": self.code.as_str(), "error": self.error, "hint": self.hint })
+        let mut own = serde_json::json!({ "code": self.code.as_str(), "error": self.error, "hint": self.hint });
+        if !self.accept.is_empty() {
+            own["accept"] = self.accept.clone().into();
+        }
+        own
     }
 
     /// A failure to use a data directory. If the disk is full, the hint says so.

@@ -120,3 +120,5 @@ pub const SSH_OUTPUT_BYTES: u64 = 1024 * 1024;
 pub const SSH_API: Duration = Duration::from_secs(5);
 /// How often `shoal maintenance reboot --wait` reads the progress.
 pub const REBOOT_POLL: Duration = Duration::from_secs(1);
+/// Entries of the directories that `--prune` searches for skipped definitions. More: the command is refused. Ours.
+pub const SKIPPED_ENTRIES: usize = 200_000;

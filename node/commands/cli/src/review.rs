@@ -1,11 +1,11 @@
-//! Shows the consequences of a change before it is made, for `--dry-run` and `--fail-on`.
+//! Shows the consequences of a change before it is made, for `--dry-run` and `--fail-on`, and sends `--accept`.
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::consequences::{ALLOW_SECOND_WRITER, DryRun, dry_run_path};
-use shoal_v1::warning::{Class, Severity, Warning};
+use shoal_v1::consequences::{ACCEPT, ALLOW_SECOND_WRITER, DryRun, dry_run_path};
+use shoal_v1::warning::{Class, Code, Severity, Warning};
 
 use crate::foreign::old_master::lacks_route;
 use crate::list::confirm;
@@ -22,6 +22,35 @@ pub struct ReviewFlags {
     /// The classes that fail the command.
     #[command(flatten)]
     pub fail_on: FailOn,
+    /// The harms that do not refuse the change.
+    #[command(flatten)]
+    pub accept: Accept,
+}
+
+/// `--accept`.
+#[derive(Args, Clone, Debug, Default)]
+pub struct Accept {
+    /// Make the change despite this harm, such as volume_replaced:/shop/db. A refusal prints the value. Can be repeated.
+    #[arg(long = "accept", value_name = "CODE:OBJECT", value_parser = consent)]
+    consents: Vec<String>,
+}
+
+fn consent(text: &str) -> Result<String, String> {
+    let object = text
+        .split_once(':')
+        .map(|it| it.1)
+        .filter(|it| !it.is_empty());
+    match object.is_some_and(|object| Code::ALL.iter().any(|it| it.consent(object) == text)) {
+        true => Ok(text.to_owned()),
+        false => Err("expected the code and the object that the refusal prints, such as volume_replaced:/shop/db".to_owned()),
+    }
+}
+
+impl Accept {
+    /// A client whose changes carry these consents.
+    pub(crate) fn confirm(&self, client: &Client) -> Client {
+        client.confirming(ACCEPT, &self.consents)
+    }
 }
 
 /// `--fail-on`.
@@ -63,10 +92,10 @@ pub(crate) enum Previewed {
 impl WriterFlag {
     /// A client whose changes carry this confirmation.
     pub(crate) fn confirm(self, client: &Client) -> Client {
-        match self.allow_second_writer {
-            true => client.confirming(ALLOW_SECOND_WRITER),
-            false => client.clone(),
-        }
+        client.confirming(
+            ALLOW_SECOND_WRITER,
+            self.allow_second_writer.then_some("true"),
+        )
     }
 }
 
@@ -85,11 +114,11 @@ impl FailOn {
         })
     }
 
-    /// Fails if a warning is of a selected class. Notes never count.
+    /// Fails if a warning is of a selected class. Notes and accepted harms never count.
     pub(crate) fn check(&self, findings: &[Warning]) -> Result<(), Failure> {
-        let selected = findings
-            .iter()
-            .filter(|it| it.severity != Severity::Note && self.selects(it.class));
+        let selected = findings.iter().filter(|it| {
+            it.severity != Severity::Note && it.consent.is_empty() && self.selects(it.class)
+        });
         let mut classes = Vec::from_iter(selected.map(|it| it.class));
         let count = counted(classes.len() as u32, "warning", "warnings");
         classes.sort();
@@ -174,9 +203,20 @@ pub(crate) fn too_old() -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use shoal_v1::warning::Code;
-
     use super::*;
+
+    #[test]
+    fn a_consent_names_a_known_code_and_an_object() {
+        assert!(consent("volume_replaced:/shop/db").is_ok());
+        for text in [
+            "volume_replaced",
+            "volume_replaced:",
+            "all:/shop/db",
+            "/shop/db",
+        ] {
+            assert!(consent(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn only_warnings_of_a_selected_class_fail() {

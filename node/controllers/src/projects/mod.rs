@@ -6,6 +6,7 @@
 
 mod controller;
 pub mod order;
+pub mod origin;
 pub mod record;
 mod start;
 #[cfg(test)]

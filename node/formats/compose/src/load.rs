@@ -55,8 +55,11 @@ pub struct Request {
 pub struct Project {
     /// Its name, as Compose spells it.
     pub name: String,
+    /// Whether nothing but its directory gives that name.
+    pub is_named_after_directory: bool,
+    /// The directory of its first file.
+    pub directory: PathBuf,
     pub(crate) root: Node,
-    pub(crate) directory: PathBuf,
     variables: Variables,
     /// The value for each `environment` of a config or a secret, from the variables of its own file.
     pub(crate) contents: BTreeMap<Position, String>,
@@ -134,7 +137,7 @@ pub fn load(request: &Request, files: &dyn Files, report: &mut Report) -> Option
         START,
     );
     let mut context = context?;
-    let name = loader.name(request, &documents, &context)?;
+    let (name, is_named_after_directory) = loader.name(request, &documents, &context)?;
     context
         .variables
         .insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
@@ -146,6 +149,7 @@ pub fn load(request: &Request, files: &dyn Files, report: &mut Report) -> Option
     let relative = std::mem::take(&mut loader.relative);
     let mut project = Project {
         name,
+        is_named_after_directory,
         root,
         directory,
         variables,
@@ -239,7 +243,13 @@ impl Loader<'_> {
         })
     }
 
-    fn name(&mut self, request: &Request, documents: &[Node], context: &Context) -> Option<String> {
+    /// The project's name, and whether it is that of the directory.
+    fn name(
+        &mut self,
+        request: &Request,
+        documents: &[Node],
+        context: &Context,
+    ) -> Option<(String, bool)> {
         let written = documents.iter().rev().find_map(|it| it.get("name"));
         let mut written = written.cloned().unwrap_or(table(START));
         source::interpolate(&mut written, &context.variables, self.report)?;
@@ -250,12 +260,10 @@ impl Loader<'_> {
                 .get("COMPOSE_PROJECT_NAME")
                 .map(String::as_str),
             written.text(),
-            context.directory.file_name().and_then(|it| it.to_str()),
         ];
-        let mut name = names
-            .into_iter()
-            .flatten()
-            .find(|it| !it.is_empty())
+        let given = names.into_iter().flatten().find(|it| !it.is_empty());
+        let mut name = given
+            .or(context.directory.file_name().and_then(|it| it.to_str()))
             .unwrap_or_default()
             .to_lowercase();
         name.retain(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
@@ -282,7 +290,7 @@ impl Loader<'_> {
                 "ignored; name each file with `--env-file`",
             );
         }
-        Some(name.to_owned())
+        Some((name.to_owned(), given.is_none()))
     }
 
     /// Merges the documents of a project, or of one entry of `include`.

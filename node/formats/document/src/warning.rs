@@ -117,10 +117,9 @@ impl Warning {
     /// Makes it a refusal that the caller overrides by accepting its code for `object`.
     #[must_use]
     pub fn unless_accepted(self, object: impl fmt::Display) -> Warning {
-        let code = serde_json::json!(self.code);
         Warning {
             severity: Severity::Refusal,
-            consent: format!("{}:{object}", code.as_str().unwrap_or_default()),
+            consent: self.code.consent(object),
             ..self
         }
     }

@@ -10,6 +10,7 @@ use shoal_marathon::absolute;
 use shoal_workload::Workload;
 
 use crate::model::{Job, Lane, Service};
+use crate::origin::Origin;
 
 /// `POST` of an [`Apply`] returns [`Applied`]. A master of release 0.1.0 answers 404.
 pub const PATH: &str = "/shoal/v1/apply";
@@ -34,6 +35,9 @@ pub struct Apply {
     /// Whether only services that depend on each other share a deployment. `indexes` then applies to each service.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub separate_deployments: bool,
+    /// Where the files of a Compose project come from.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
 }
 
 impl Apply {

@@ -12,6 +12,7 @@ pub mod apply;
 pub mod export;
 pub mod limits;
 pub mod operations;
+pub mod origin;
 pub mod read;
 pub mod schema;
 pub mod site_rollouts;

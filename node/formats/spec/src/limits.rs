@@ -23,3 +23,5 @@ pub const SITE_STOP_ORDER: std::time::Duration = std::time::Duration::from_secs(
 /// Bytes of edited files in the request that applies a project. More: the command line sends them before that request.
 /// Ours: the ledger holds them until they are written.
 pub const EDITED_FILES_BYTES: usize = 2 << 20;
+/// Bytes of the repository or the directory in a project's origin. More: the request is refused. Ours.
+pub const ORIGIN_BYTES: usize = 4096;

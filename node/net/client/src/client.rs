@@ -78,6 +78,8 @@ struct Problem {
     detail: String,
     #[serde(default)]
     hint: String,
+    #[serde(default)]
+    accept: Vec<String>,
 }
 
 /// The field that every error of an unavailable master has, whatever the rest of its format.
@@ -97,8 +99,8 @@ pub struct Client {
     /// The read timeout.
     patience: Duration,
     access: Arc<Access>,
-    /// A query parameter that every change sets to `true`.
-    confirmation: Option<&'static str>,
+    /// The encoded query parameters that every change carries.
+    confirmations: Vec<String>,
 }
 
 /// Parses the text of `--addr`.
@@ -154,7 +156,7 @@ impl Client {
             answered: Arc::default(),
             patience: limits::CLIENT_READ,
             access: Arc::new(access),
-            confirmation: None,
+            confirmations: Vec::new(),
         }
     }
 
@@ -194,12 +196,17 @@ impl Client {
         wide
     }
 
-    /// A client that sets this query parameter to `true` in every request but a `GET`.
-    pub fn confirming(&self, parameter: &'static str) -> Client {
-        Client {
-            confirmation: Some(parameter),
-            ..self.clone()
-        }
+    /// A client that also adds this query parameter, once for each value, to every request but a `GET`.
+    pub fn confirming(
+        &self,
+        parameter: &str,
+        values: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Client {
+        let pair = |value: &str| format!("{parameter}={}", shoal_http::query::encode(value));
+        let mut own = self.clone();
+        own.confirmations
+            .extend(values.into_iter().map(|it| pair(it.as_ref())));
+        own
     }
 
     /// One client for each of its addresses, with this timeout.
@@ -214,7 +221,7 @@ impl Client {
             answered: Arc::default(),
             patience,
             access: Arc::clone(&self.access),
-            confirmation: self.confirmation,
+            confirmations: self.confirmations.clone(),
         }
     }
 
@@ -449,10 +456,8 @@ impl Client {
         body: Option<&Value>,
     ) -> Result<Answer, Failure> {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let confirmed = self
-            .confirmation
-            .filter(|_| method != "GET")
-            .map(|it| format!("{path}{separator}{it}=true"));
+        let confirmed = (method != "GET" && !self.confirmations.is_empty())
+            .then(|| format!("{path}{separator}{}", self.confirmations.join("&")));
         let path = confirmed.as_deref().unwrap_or(path);
         let request = Request::new(method, path, body.map(Value::to_string).unwrap_or_default());
         let Err::<Infallible, _>(answer) =
@@ -613,7 +618,11 @@ fn failure_of(answer: &Answer) -> Failure {
     let problem = serde_json::from_slice::<Problem>(&answer.body).ok();
     let sent = problem.as_ref().and_then(|it| it.code.as_deref());
     let sent = sent.map(|it| ErrorCode::named(it).unwrap_or(ErrorCode::of_status(answer.status)));
-    let failure = describe(answer, problem);
+    let accept = problem.iter().flat_map(|it| it.accept.clone()).collect();
+    let failure = Failure {
+        accept,
+        ..describe(answer, problem)
+    };
     let code = sent.unwrap_or_else(|| {
         // Chronos answers 400 for an unknown job.
         let status = if failure.exit == Exit::NotFound {

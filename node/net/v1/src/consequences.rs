@@ -7,6 +7,8 @@ use crate::warning::Warning;
 
 /// The query parameter that lets a change give a volume a second writer.
 pub const ALLOW_SECOND_WRITER: &str = "allow_second_writer";
+/// The query parameter that consents to one harm, as `CODE:OBJECT`. It can be repeated.
+pub const ACCEPT: &str = "accept";
 
 /// The `POST` routes whose responses have `findings`, and that have a dry run at [`dry_run_path`].
 pub const REVIEWED: [&str; 27] = [

@@ -50,6 +50,9 @@ pub struct ProjectPlan {
     /// Whether the cluster can store the key `update.whole_batch`.
     #[serde(default)]
     pub stores_whole_batch: bool,
+    /// Whether the cluster records the `origin` of an apply.
+    #[serde(default)]
+    pub stores_origin: bool,
     /// Present if the cluster translates Traefik's labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traefik: Option<shoal_compose::TraefikContext>,

@@ -22,6 +22,9 @@ pub struct ErrorBody {
     /// The kind of the error, such as `not_found`. Later releases add codes.
     #[serde(default)]
     pub code: String,
+    /// With the code `needs_consent`: the values of the query parameter `accept` that override the refusal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accept: Vec<String>,
 }
 
 /// The result of an operation that can be slow. After 10 seconds the status is 200, so an error arrives in the body.

@@ -10,6 +10,9 @@ use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_master::batch::Step;
 use shoal_proxy::setup::Settings;
+use shoal_spec::origin::Origin;
+
+use crate::consents::Consents;
 
 /// The difference between the ledger and its state after a request.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +39,10 @@ pub struct Change {
     pub refusals: BTreeMap<ServiceId, Vec<(AgentId, String)>>,
     /// Whether the caller has confirmed that a volume may get a second writer.
     pub allows_second_writer: bool,
+    /// The harms that the caller has accepted.
+    pub consents: Consents,
+    /// Where the files of a Compose project come from.
+    pub origin: Option<Origin>,
     /// Whether the services belong to one definition with `sites`, so that equal consequences share a line.
     pub is_for_sites: bool,
 }

@@ -37,6 +37,14 @@ pub(crate) enum Id {
 }
 
 impl Id {
+    /// Its name as the object of a finding.
+    pub fn name(&self) -> &str {
+        match self {
+            Id::Service(id) => id.as_str(),
+            Id::Job(name) => name.as_str(),
+        }
+    }
+
     /// Adds the workload to the objects of a finding.
     pub fn tag(&self, finding: Warning) -> Warning {
         match self {
@@ -84,6 +92,11 @@ impl<'a> Definition<'a> {
     /// The parsed definition, if this is a service in the native format.
     pub fn native(&self) -> Option<Service> {
         Service::stored(&self.spec()?.definition)
+    }
+
+    /// The Compose project that it comes from.
+    pub fn project(&self) -> Option<String> {
+        self.native()?.project
     }
 
     pub fn stored(&self) -> &'a [u8] {

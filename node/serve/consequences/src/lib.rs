@@ -10,6 +10,8 @@
 //! | `exposure` | Every way into a port, and the protection on each |
 //! | `needs` | What a workload needs to start, and what becomes of it without an agent |
 //!
+//! A consequence that loses data or removes a protection is a refusal, unless the change has a [consent](Consents) to it.
+//!
 //! Nothing here reads a clock or does IO. The models find the neighbours of a workload through the [`Index`], and never
 //! visit the others. Checks of a file alone belong to its translator.
 //!
@@ -23,6 +25,7 @@
 
 mod change;
 mod connections;
+mod consents;
 mod data;
 mod definition;
 mod exposure;
@@ -45,6 +48,7 @@ use shoal_api::{AgentId, ServiceId};
 use shoal_v1::warning::{Severity, Warning};
 
 pub use change::{Change, Departure, Exit};
+pub use consents::Consents;
 pub use data::policies::external;
 pub use data::stale::stale_copy;
 pub use exposure::ingress::pending_refusals;
@@ -74,6 +78,7 @@ fn compare(both: &Comparison<'_>) -> Vec<Warning> {
     connections::compare(both, &mut all);
     exposure::compare(both, &mut all);
     needs::compare(both, &mut all);
+    consents::apply(both, &mut all);
     report::calm(all, both.after.change.is_for_sites)
 }
 

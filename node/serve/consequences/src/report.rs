@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use shoal_v1::warning::{Code, Kind, Object, Warning};
+use shoal_v1::warning::{Code, Kind, Object, Severity, Warning};
 
 use crate::limits::{FINDINGS_PER_CODE, LISTED_NAMES};
 
@@ -33,7 +33,8 @@ pub(crate) fn period(seconds: u64) -> String {
     }
 }
 
-/// Sorts the worst first. Beyond [`FINDINGS_PER_CODE`] findings of a code, one line stands for the rest.
+/// Sorts the worst first. Beyond [`FINDINGS_PER_CODE`] findings of a code, one line stands for the rest. Every refusal
+/// stays, because each needs its own consent.
 pub(crate) fn calm(mut all: Vec<Warning>, is_for_sites: bool) -> Vec<Warning> {
     drop_superseded(&mut all);
     if is_for_sites {
@@ -42,7 +43,7 @@ pub(crate) fn calm(mut all: Vec<Warning>, is_for_sites: bool) -> Vec<Warning> {
     all.sort_by_key(|it| (it.rank(), it.code));
     let groups = all.chunk_by(|a, b| (a.severity, a.code) == (b.severity, b.code));
     let abridged = groups.flat_map(|group| {
-        if group.len() <= FINDINGS_PER_CODE + 1 {
+        if group.len() <= FINDINGS_PER_CODE + 1 || group[0].severity == Severity::Refusal {
             return group.to_vec();
         }
         let (first, rest) = group.split_at(FINDINGS_PER_CODE);

@@ -61,13 +61,29 @@ browserTest("a second writer is refused until it is allowed", async ({ page, clu
   await scaleDown();
 
   await settle(cluster, "apply?allow_second_writer=true", { service: { "writers/tool": DATABASE } });
-  await settle(cluster, "apply", { service: { "writers/tool": SMALL } });
+  await settle(cluster, "apply?accept=volume_replaced:/writers/tool", { service: { "writers/tool": SMALL } });
   await open("#/services/writers%2Ftool?tab=versions");
   await button(page, "Roll back").click();
   await confirm();
   await submit(dialog, "Roll back");
   await cluster.until("services/writers%2Ftool", ({ version }) => version === 3);
   await cluster.post("groups/writers/stop", { force: true });
+});
+
+browserTest("the editor applies a replaced volume only with consent", async ({ page, cluster, open, checkViews }) => {
+  await settle(cluster, "apply", { service: { "typo/db": DATABASE } });
+  await open("#/services/typo%2Fdb");
+  await page.getByRole("link", { name: "Edit", exact: true }).click();
+  const editor = page.getByRole("textbox", { name: "Definition in TOML" });
+  await editor.fill((await editor.inputValue()).replace('source = "data"', 'source = "other"'));
+  await page.getByText("without the data of the volume /typo/data").first().waitFor();
+  await button(page, "Apply").click();
+  await button(page, "Apply anyway").click();
+  assert.equal((await cluster.get("services/typo%2Fdb")).version, 1);
+  await checkViews();
+  await submit(page.getByRole("dialog"), "Apply anyway");
+  await cluster.until("services/typo%2Fdb", ({ version }) => version === 2);
+  await cluster.post("groups/typo/stop", { force: true });
 });
 
 browserTest("an agent's page and dialogs show what depends on it", async ({ page, cluster, open, checkViews }) => {

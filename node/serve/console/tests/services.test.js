@@ -61,14 +61,19 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   await cluster.until("services?q=edited", ({ total }) => total === 0);
 });
 
-browserTest("stopping a service warns of its protected route", async ({ page, cluster, open, checkViews }) => {
+browserTest("stopping a service needs consent if it opens a protected route", async ({ page, cluster, open, checkViews }) => {
   const routed = (port) => ({ command: WORKING, instances: 0, ports: { http: port } });
   const admin = routed({ hostnames: ["routed.test/admin"], http: { allow: ["10.0.0.0/8"] } });
   await cluster.post("apply", { service: { "routed/web": routed({ hostnames: ["routed.test"] }), "routed/admin": admin } });
   await open("#/services/routed%2Fadmin");
   await page.getByRole("button", { name: "Stop", exact: true }).click();
-  await page.getByRole("dialog").getByText("in place of /routed/admin").waitFor();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByRole("alert").getByText("in place of /routed/admin").waitFor();
   await checkViews();
+  await dialog.getByRole("checkbox", { name: "Accept route_unprotected:/routed/admin" }).check();
+  await dialog.locator(".consequences[aria-busy=false] .notice.warning").getByText("in place of /routed/admin").waitFor();
+  await dialog.getByRole("button", { name: "Stop", exact: true }).click();
+  await cluster.until("services?q=/routed/admin", ({ total }) => total === 0);
   await cluster.post("groups/routed/stop", { force: true });
 });
 

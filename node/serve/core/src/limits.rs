@@ -98,3 +98,5 @@ pub const USAGE_CLOSE: Duration = Duration::from_secs(2);
 pub const REBOOT_WAIT: Duration = Duration::from_secs(3);
 /// Bytes at the end of the output of `pre_reboot_command` in which a node looks for its error.
 pub const REBOOT_LOG_BYTES: u64 = 300;
+/// Harms that the refusal of one change describes. More: only their consents are listed. Ours.
+pub const LISTED_REFUSALS: usize = 8;

@@ -8,17 +8,18 @@ use serde::Serialize;
 use shoal_api::{NodeId, Timestamp};
 use shoal_auth::authorize::{Caller, Sight};
 use shoal_builtin::services::Download;
-use shoal_consequences::{Change, Context, Question, Reports, analyze, questions};
+use shoal_consequences::{Change, Consents, Context, Question, Reports, analyze, questions};
 use shoal_host::telemetry::metrics::{catalogue, counter};
-use shoal_http::query::query;
+use shoal_http::query::{queries, query};
 use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_master::View;
-use shoal_v1::consequences::{ALLOW_SECOND_WRITER, DryRun, Reviewed};
-use shoal_v1::warning::{Class, Severity, Warning};
+use shoal_v1::consequences::{ACCEPT, ALLOW_SECOND_WRITER, DryRun, Reviewed};
+use shoal_v1::responses::ErrorBody;
+use shoal_v1::warning::{Class, Code, Severity, Warning};
 use tokio::runtime::Handle;
 
 use crate::downloads::{self, DownloadError};
-use crate::limits::QUESTION_TIMEOUT;
+use crate::limits::{LISTED_REFUSALS, QUESTION_TIMEOUT};
 use crate::state::Api;
 
 /// Marks a request whose path is that of a dry run.
@@ -26,12 +27,14 @@ use crate::state::Api;
 pub struct IsDryRun;
 
 /// How a request treats its consequences.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Review {
     /// Whether it changes nothing, and only reports them.
     pub is_dry_run: bool,
     /// Whether a second writer of a volume is a warning, and no refusal.
     pub allows_second_writer: bool,
+    /// The harms that are warnings, and no refusals.
+    pub consents: Consents,
 }
 
 impl Review {
@@ -41,18 +44,20 @@ impl Review {
             is_dry_run: request.extensions.get::<IsDryRun>().is_some(),
             allows_second_writer: query(request.uri.query(), ALLOW_SECOND_WRITER).as_deref()
                 == Some("true"),
+            consents: Consents::named(queries(request.uri.query(), ACCEPT)),
         }
     }
 
     /// The consequences of a change. A refusal is among them. It can take long, so call it off the threads that serve Raft.
     pub fn findings(
-        self,
+        &self,
         api: &Api,
         caller: &Caller,
         view: &View,
         mut change: Change,
     ) -> Vec<Warning> {
         change.allows_second_writer = self.allows_second_writer;
+        change.consents.extend(&self.consents);
         with_context(api, view, &api.policy.sight(caller), |it| {
             analyze(it, &change)
         })
@@ -62,14 +67,16 @@ impl Review {
     ///
     /// # Errors
     /// The response that ends the request: a refusal, or the result of a dry run.
-    pub fn conclude(self, findings: Vec<Warning>) -> Result<Vec<Warning>, Box<Reply>> {
+    pub fn conclude(&self, findings: Vec<Warning>) -> Result<Vec<Warning>, Box<Reply>> {
         if let Some(refused) = refusal_among(&findings) {
-            return Err(Box::new(refusal(refused)));
+            return Err(Box::new(refusal(&refused)));
         }
         if self.is_dry_run {
             return Err(Box::new(reply::json(StatusCode::OK, &DryRun { findings })));
         }
         count(&findings);
+        let accepted = findings.iter().filter(|it| !it.consent.is_empty());
+        accepted.for_each(|it| crate::audit::name_object(&it.consent));
         Ok(findings)
     }
 
@@ -78,16 +85,17 @@ impl Review {
     /// # Errors
     /// 503 if the node is stopping.
     pub async fn analyze(
-        self,
+        &self,
         api: &Arc<Api>,
         caller: &Caller,
         view: &View,
         change: Change,
     ) -> Result<Vec<Warning>, Box<Reply>> {
         let (api, caller, view) = (Arc::clone(api), caller.clone(), view.clone());
+        let own = self.clone();
         let found = tokio::task::spawn_blocking(move || {
             let change = with_refusals(&api, &caller, &view, change);
-            self.findings(&api, &caller, &view, change)
+            own.findings(&api, &caller, &view, change)
         });
         found
             .await
@@ -99,7 +107,7 @@ impl Review {
     /// # Errors
     /// The errors of those two methods.
     pub async fn check(
-        self,
+        &self,
         api: &Arc<Api>,
         caller: &Caller,
         view: &View,
@@ -150,21 +158,49 @@ async fn refusal_of(api: Arc<Api>, asked: Question) -> Option<(Question, String)
     }
 }
 
-/// The finding that forbids a change, if it has one.
-pub fn refusal_among(findings: &[Warning]) -> Option<&Warning> {
-    findings.iter().find(|it| it.severity == Severity::Refusal)
+/// Counts and describes the refusal of a change, if one of its findings forbids it.
+///
+/// A refusal that no consent overrides is reported alone. Otherwise the error names every consent that the change needs.
+pub fn refusal_among(findings: &[Warning]) -> Option<ErrorBody> {
+    let all = Vec::from_iter(
+        findings
+            .iter()
+            .filter(|it| it.severity == Severity::Refusal),
+    );
+    let first = all
+        .iter()
+        .find(|it| it.consent.is_empty())
+        .or(all.first())?;
+    counter(&catalogue::REFUSED_CHANGES, &[first.class.as_str()]).increment(1);
+    let mut body = ErrorBody {
+        error: first.message.clone(),
+        hint: first.remedy.clone(),
+        ..ErrorBody::default()
+    };
+    let code = if !first.consent.is_empty() {
+        body.accept = Vec::from_iter(all.iter().map(|it| it.consent.clone()));
+        body.accept.sort();
+        body.accept.dedup();
+        let flags = Vec::from_iter(body.accept.iter().map(|it| format!("--accept {it}")));
+        let listed = all.iter().take(LISTED_REFUSALS);
+        body.error = Vec::from_iter(listed.map(|it| it.line())).join("\n");
+        body.hint = format!(
+            "nothing was changed; to make the change anyway, pass {} (`?accept=` in the API)",
+            flags.join(" ")
+        );
+        ErrorCode::NeedsConsent
+    } else if first.code == Code::SecondWriter {
+        ErrorCode::SecondWriter
+    } else {
+        ErrorCode::Conflict
+    };
+    code.as_str().clone_into(&mut body.code);
+    Some(body)
 }
 
-/// The error response for a finding that forbids a change.
-pub fn refusal(finding: &Warning) -> Reply {
-    let Warning {
-        message, remedy, ..
-    } = finding;
-    let code = match finding.code == shoal_v1::warning::Code::SecondWriter {
-        true => ErrorCode::SecondWriter,
-        false => ErrorCode::Conflict,
-    };
-    reply::coded(code, StatusCode::CONFLICT, message, "", remedy)
+/// The response with the result of [`refusal_among`].
+pub fn refusal(body: &ErrorBody) -> Reply {
+    reply::json(StatusCode::CONFLICT, body)
 }
 
 /// The response to a change that was made.
@@ -172,10 +208,11 @@ pub fn made(result: impl Serialize, findings: Vec<Warning>) -> Reply {
     reply::json(StatusCode::OK, &Reviewed { result, findings })
 }
 
-/// Exports the counter of consequences before the first one, so that a rate sees it.
+/// Exports the counters of consequences before the first one, so that a rate sees it.
 pub fn register_metrics() {
     for class in Class::MODELS {
         counter(&catalogue::CONSEQUENCES, &[class.as_str()]).increment(0);
+        counter(&catalogue::REFUSED_CHANGES, &[class.as_str()]).increment(0);
     }
 }
 

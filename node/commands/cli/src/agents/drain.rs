@@ -26,6 +26,7 @@ use crate::response::{parse, read, to_json};
 /// # Errors
 /// The API refuses, the drain is cancelled, or it does not finish within `--timeout`.
 pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), Failure> {
+    let client = &flags.review.accept.confirm(client);
     let agent = &flags.agent;
     if flags.keep_tasks {
         return cordon(client, form, agent);

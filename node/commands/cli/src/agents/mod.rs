@@ -59,6 +59,7 @@ pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<
 }
 
 fn end_wait(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<(), Failure> {
+    let client = &flags.review.accept.confirm(client);
     let body = PlainAgentOrder {};
     if flags.review.ends(client, form, END_WAIT_PATH, &body)? {
         return Ok(());
@@ -116,6 +117,7 @@ fn standing(row: &AgentSummary) -> String {
 ///
 /// The API refuses, or the user does not confirm.
 pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), Failure> {
+    let client = &flags.review.accept.confirm(client);
     if flags.review.ends(
         client,
         form,

@@ -91,6 +91,7 @@ impl RebootFlags {
 /// # Errors
 /// The API refuses. With `--wait`: the rollout pauses, is cancelled, or outlasts `--timeout`.
 pub fn run(client: &Client, form: OutputForm, flags: &RebootFlags) -> Result<(), Failure> {
+    let client = &flags.review.accept.confirm(client);
     let mut document = if flags.all || !flags.machines.is_empty() {
         let (path, request) = (format!("{PATH}/start"), flags.request());
         if flags.review.ends(client, form, &path, &request)? {

@@ -13,6 +13,7 @@ use shoal_portable::MetadataExt as _;
 use shoal_spec::read::{self, Variables};
 use shoal_v1::warning::Warning;
 
+use super::origin::Location;
 use super::report::Report;
 use super::{Definition, native};
 
@@ -35,6 +36,7 @@ pub struct ComposeFlags {
 pub(crate) struct Project {
     /// The group of its services, without a slash.
     pub name: String,
+    pub location: Location,
     /// The services that no active profile selects, without the first slash.
     pub disabled: Vec<String>,
     pub outline: Outline,
@@ -147,7 +149,8 @@ impl Input {
         context: &Context,
         found: &mut shoal_compose::Report,
     ) -> Option<Vec<Definition>> {
-        let own = shoal_compose::translate(&self.load(flags, found)?, self, context, found)?;
+        let loaded = self.load(flags, found)?;
+        let own = shoal_compose::translate(&loaded, self, context, found)?;
         let source = |source: &str| native::source(&self.0[0].0, source);
         let objects = read::read(
             vec![own.document],
@@ -156,6 +159,10 @@ impl Input {
             &mut found.errors,
         );
         let project = Arc::new(Project {
+            location: Location {
+                directory: loaded.directory,
+                names_project: loaded.is_named_after_directory,
+            },
             outline: own.outline,
             secrets: own
                 .secrets

@@ -8,8 +8,10 @@ pub(crate) mod compose;
 mod job;
 mod native;
 mod order;
+mod origin;
 mod report;
 mod service;
+pub(crate) mod skipped;
 mod sources;
 #[cfg(test)]
 mod tests;

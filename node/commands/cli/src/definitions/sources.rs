@@ -32,35 +32,39 @@ pub(super) fn expand(paths: &[PathBuf], skipped: &[PathBuf], report: &mut Report
     files
 }
 
-fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    // The other files beside a Compose file belong to its application.
+/// The files that a directory stands for. The other files beside a Compose file belong to its application.
+pub(super) fn definitions_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
     if let Some(file) = super::compose::file_in(directory) {
-        note(
-            Code::InputIgnored,
-            format!(
-                "using the Compose file {}, and no other definition in its directory",
-                file.display()
-            ),
-        );
         return Ok(vec![file]);
     }
-    let mut files = Vec::new();
-    for entry in directory.read_dir()? {
-        let entry = entry?;
-        let path = entry.path();
-        if entry.file_name().as_encoded_bytes().starts_with(b".") {
-            continue;
-        }
-        if path.is_dir() {
+    let mut files = visible(directory)?;
+    files.retain(|it| !it.is_dir() && Format::of_path(it).is_some());
+    Ok(files)
+}
+
+fn visible(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut entries = directory.read_dir()?.collect::<io::Result<Vec<_>>>()?;
+    entries.retain(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
+    entries.sort_by_key(|it| it.file_name());
+    Ok(entries.iter().map(|it| it.path()).collect())
+}
+
+/// As [`definitions_in`], with a note on what it skips.
+fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    if let Some(file) = super::compose::file_in(directory) {
+        let file = file.display();
+        let message =
+            format!("using the Compose file {file}, and no other definition in its directory");
+        note(Code::InputIgnored, message);
+    } else {
+        for path in visible(directory)?.iter().filter(|it| it.is_dir()) {
             note(
                 Code::InputIgnored,
                 format!("skipping the subdirectory {}", path.display()),
             );
-        } else if Format::of_path(&path).is_some() {
-            files.push(path);
         }
     }
-    files.sort();
+    let files = definitions_in(directory)?;
     match files.is_empty() {
         true => Err(io::Error::other(
             "the directory has no .json, .toml, .yaml or .yml file",

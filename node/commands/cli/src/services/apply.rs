@@ -248,7 +248,7 @@ impl<'a> Run<'a> {
             project,
             (batch, many),
             preparation,
-            &planned.removed,
+            planned,
         );
         let has_uploads = preparation.has_uploads() || edits.has_changes();
         let check = || {

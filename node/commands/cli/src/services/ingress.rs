@@ -170,6 +170,13 @@ const COLUMNS: [ColumnOf<IngressCertificate>; 5] = [
 /// # Errors
 /// The API refuses, or there is no CA to print.
 pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Result<(), Failure> {
+    let client = &if let IngressCommand::Enable(flags) = command {
+        flags.review.accept.confirm(client)
+    } else if let IngressCommand::Disable(review) = command {
+        review.accept.confirm(client)
+    } else {
+        client.clone()
+    };
     let post =
         |verb: &str, body: Option<_>| client.send("POST", &format!("{PATH}/{verb}"), body.as_ref());
     let grant = |change: Change| -> Result<(), Failure> {

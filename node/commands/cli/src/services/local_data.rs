@@ -182,6 +182,7 @@ mod tests {
     #[test]
     fn the_placeholder_goes_where_all_users_of_the_volume_can() {
         let project = &Project {
+            location: Default::default(),
             outline: Default::default(),
             name: "shop".to_owned(),
             disabled: Vec::new(),

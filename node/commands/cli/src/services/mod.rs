@@ -43,7 +43,7 @@ use crate::definitions::{self, Definition, Kind, VariableFlags, Warnings};
 use crate::flags::seconds;
 use crate::list::confirm;
 use crate::output::{OutputForm, text_at};
-use crate::review::{FailOn, ReviewFlags, WriterFlag};
+use crate::review::{Accept, FailOn, ReviewFlags, WriterFlag};
 use deployments::{DeploymentsFlags, SteerFlags};
 use diff::DiffFlags;
 use project_plan::ProjectUpdateFlags;
@@ -115,7 +115,12 @@ impl ServicesCommand {
 /// # Errors
 /// A file is invalid, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Result<(), Failure> {
-    let client = &command.writer().confirm(client);
+    let accept = if let ServicesCommand::Plan(flags) = command {
+        flags.accept.clone()
+    } else {
+        command.review().cloned().unwrap_or_default().accept
+    };
+    let client = &accept.confirm(&command.writer().confirm(client));
     let at_master = || match run_ordinary(client, form, command) {
         Err(failure) if failure.exit == Exit::NotFound => {
             many_sites::retry(client, form, command, failure)
@@ -208,6 +213,7 @@ impl ApplyFlags {
         PlanFlags {
             lose: Vec::new(),
             fail_on: self.review.fail_on.clone(),
+            accept: self.review.accept.clone(),
             writer: self.writer,
             force: self.change.force,
             project: self.project,
@@ -227,6 +233,9 @@ pub struct PlanFlags {
     /// The classes of consequences that fail the plan.
     #[command(flatten)]
     pub fail_on: FailOn,
+    /// The harms that do not refuse the plan.
+    #[command(flatten)]
+    pub accept: Accept,
     /// The confirmation of a second writer.
     #[command(flatten)]
     pub writer: WriterFlag,

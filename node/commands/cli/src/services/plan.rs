@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::apply::{self, Outcome};
+use shoal_spec::origin::Origin;
 use shoal_v1::consequences::dry_run_path;
 use shoal_v1::placement::{Forecast, PlanRequest};
 use shoal_v1::services::{Plan, PlannedChange, PlannedInstances};
@@ -55,13 +56,14 @@ impl Rows {
     fn of(
         client: &Client,
         all: &[Definition],
-        orphans: &[String],
+        (orphans, origin): (&[String], Option<Origin>),
         force: bool,
     ) -> Result<Rows, Failure> {
         let (mut rows, mut request) = Rows::removing(orphans);
         let (own, foreign): (Vec<_>, Vec<_>) = all.iter().partition(|one| one.native.is_some());
         (foreign.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
-        request.apply.insert(native::request(all.iter())).force = force;
+        let apply = request.apply.insert(native::request(all.iter()));
+        (apply.force, apply.origin) = (force, origin);
         let plan = match fit::ask(client, &request) {
             Err(failure) if native::lacks_field(&failure, "apply") => None,
             response => response?,
@@ -97,7 +99,7 @@ impl Rows {
     fn of_refused(client: &Client, mut all: Vec<Definition>, orphans: &[String]) -> Rows {
         let many = many_sites::split(&mut all);
         // With `force`, the master plans a change that only a deployment in progress blocks.
-        let mut rows = Rows::of(client, &all, orphans, true).unwrap_or_else(|_| {
+        let mut rows = Rows::of(client, &all, (orphans, None), true).unwrap_or_else(|_| {
             let (mut rows, mut request) = Rows::removing(orphans);
             for one in &all {
                 let _omitted = rows.compare(client, one, &mut request);
@@ -296,11 +298,15 @@ fn ask(
     {
         return Err(crate::review::too_old());
     }
-    let removed = planned.all_removed();
+    let (client, removed) = (&planned.set.confirm(client), planned.all_removed());
     let (sites, mut lines) = many_sites::plan(client, &mut definitions, flags.force, &removed)?;
     check_together(client, &definitions)?;
-    let mut rows = Rows::of(client, &definitions, &removed, flags.force)?;
-    held.edit(|all| planned.set.check(all))?;
+    let mut rows = Rows::of(
+        client,
+        &definitions,
+        (&removed, planned.origin.clone()),
+        flags.force,
+    )?;
     rows.pruned.clone_from(&planned.set.stale);
     let others = rows.pruned.iter().filter(|it| !removed.contains(&it.name));
     lines.extend(others.map(|it| format!("{}: removed\n", super::sets::describe(it))));
@@ -310,7 +316,7 @@ fn ask(
     Ok((Rows { sites, ..rows }, lines))
 }
 
-/// Fails before an apply if `--fail-on` selects one of its consequences, or pruning would open a route.
+/// Fails before an apply if `--fail-on` selects one of its consequences, or the master refuses it together with its pruning.
 pub(super) fn check_consequences(
     client: &Client,
     definitions: Vec<Definition>,

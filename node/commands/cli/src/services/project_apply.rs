@@ -3,6 +3,7 @@
 use serde::de::DeserializeOwned;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_spec::apply::Apply;
 use shoal_spec::read::MultiSite;
 use shoal_v1::consequences::{DryRun, dry_run_path};
 use shoal_v1::project_operations::{
@@ -13,6 +14,7 @@ use super::local_edits::Edited;
 use super::operation::{self, Follower};
 use super::project::Preparation;
 use super::project_actions::report_removal;
+use super::project_plan::Planned;
 use super::{ApplyFlags, native};
 use crate::definitions::Definition;
 use crate::group::Group;
@@ -34,12 +36,15 @@ impl<'a> ProjectApply<'a> {
         project: &'a str,
         (batch, sites): (&[&'a Definition], &'a [MultiSite]),
         preparation: &Preparation<'_>,
-        removed: &[String],
+        planned: &Planned,
     ) -> Self {
         let request = ApplyProject {
-            apply: native::request_with(flags, batch),
+            apply: Apply {
+                origin: planned.origin.clone(),
+                ..native::request_with(flags, batch)
+            },
             sites: sites.to_vec(),
-            remove: removed.to_vec(),
+            remove: planned.removed.clone(),
             secrets: preparation
                 .secrets
                 .iter()

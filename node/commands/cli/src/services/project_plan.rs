@@ -4,6 +4,7 @@ use clap::Args;
 use shoal_client::client::Client;
 use shoal_compose::Context;
 use shoal_host::failure::{Exit, Failure};
+use shoal_spec::origin::Origin;
 use shoal_v1::preparation::Translated;
 use shoal_v1::projects::{self, Keys, Orphan, PATH, ProjectPlan, ProjectRequest};
 use shoal_v1::warning::{Code, Severity, Warning};
@@ -38,6 +39,8 @@ pub(super) struct Planned {
     /// The ids of the orphans that the command removes.
     pub removed: Vec<String>,
     pub set: Set,
+    /// The origin of the Compose project, if the cluster records one.
+    pub origin: Option<Origin>,
 }
 
 /// The definitions as they are applied to this cluster. Prints the master's notes and warnings.
@@ -83,7 +86,9 @@ pub(super) fn load(
         .iter()
         .filter(|it| it.recorded && flags.remove_orphans);
     planned.removed = removed.map(|it| it.service.clone()).collect();
-    planned.set = Set::review(client, set, &all)?;
+    planned.set = Set::review(client, set, &all, &input.paths())?;
+    let project = Project::of(&all).filter(|_| planned.plan.stores_origin);
+    planned.origin = project.map(|it| it.location.origin(&it.name));
     crate::foreign::on_apply::keep_stored(client, &mut all)?;
     Ok((all, planned))
 }

@@ -1,6 +1,7 @@
 //! `--set`, `--revision` and `--prune` of `shoal apply` and `shoal plan`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
@@ -11,16 +12,17 @@ use shoal_v1::apply_sets::{
     ApplyLabels, ApplySet, LABELS_PATH, Labelled, PATH, Prune, Pruned, SetMember, SetObject,
     check_revision,
 };
+use shoal_v1::consequences::ACCEPT;
 use shoal_v1::placement::PlanRequest;
 use shoal_v1::project_operations::Kind;
-use shoal_v1::warning::{Code, Severity, Warning};
+use shoal_v1::warning::{Code, Warning};
 
 use super::{ChangeFlags, fit, many_sites, native, wait};
 use crate::definitions::{self, Definition};
 use crate::foreign::old_master::lacks_route;
 use crate::limits::OPERATION_POLL;
 use crate::list::confirm;
-use crate::output::{OutputForm, note, printable, report};
+use crate::output::{OutputForm, note, printable, report, warn};
 use crate::response::{parse, read, to_json};
 use crate::site_rollouts;
 
@@ -91,8 +93,13 @@ pub(super) fn describe(object: &SetObject) -> String {
 }
 
 impl Set {
-    /// Finds what has left the files.
-    pub fn review(client: &Client, flags: &SetFlags, all: &[Definition]) -> Result<Set, Failure> {
+    /// Finds what has left the files. `paths` are those of the command line.
+    pub fn review(
+        client: &Client,
+        flags: &SetFlags,
+        all: &[Definition],
+        paths: &[PathBuf],
+    ) -> Result<Set, Failure> {
         if flags.set.is_none() && flags.revision.is_none() {
             return Ok(Set::default());
         }
@@ -121,6 +128,15 @@ impl Set {
                 && !objects.contains(&it.object)
                 && !is_disabled(&it.object.name)
         });
+        let left = Vec::from_iter(members.iter().map(|it| it.object.clone()));
+        for (object, file) in definitions::skipped::defining(paths, left)? {
+            let (name, file) = (describe(&object), file.display());
+            let message = format!(
+                "{name} is neither updated nor pruned, because the skipped file {file} defines it; name that file too"
+            );
+            warn(Code::InputIgnored, message);
+            members.retain(|it| it.object != object);
+        }
         if let Some(it) = members
             .iter()
             .find(|it| it.sized_volumes && !flags.force_prune)
@@ -146,19 +162,10 @@ impl Set {
             .map(|it| &it.name)
     }
 
-    /// Refuses if the consequences of the whole change open the protected route of a pruned service.
-    pub fn check(&self, findings: &[Warning]) -> Result<(), Failure> {
-        let is_pruned = |id: &str| {
-            self.services()
-                .any(|it| shoal_spec::operations::contains(it, id) || it == id)
-        };
-        let mut opened = findings
-            .iter()
-            .filter(|it| it.code == Code::RouteUnprotected && it.severity != Severity::Note);
-        match opened.find(|it| it.service().is_some_and(is_pruned)) {
-            Some(finding) if !self.flags.force_prune => Err(refusal(&finding.message)),
-            Some(_) | None => Ok(()),
-        }
+    /// A client whose plans carry the consent of `--force-prune`.
+    pub fn confirm(&self, client: &Client) -> Client {
+        let forced = self.services().filter(|_| self.flags.force_prune);
+        client.confirming(ACCEPT, forced.map(|it| Code::RouteUnprotected.consent(it)))
     }
 
     /// Whether the files cannot be applied beside a pruned service, as after a rename that keeps a port or a volume.

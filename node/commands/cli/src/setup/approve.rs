@@ -82,6 +82,7 @@ const DECISIONS: [ColumnOf<EnrollmentDecision>; 5] = [
 /// # Errors
 /// The API refuses.
 pub fn run(client: &Client, form: OutputForm, flags: &ApproveFlags) -> Result<(), Failure> {
+    let client = &flags.review.accept.confirm(client);
     let Some(fingerprint) = &flags.fingerprint else {
         return list(client, form);
     };

@@ -92,6 +92,7 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             )
         }
         LifecycleCommand::Evict { node, yes, review } => {
+            let client = &review.accept.confirm(client);
             if review.ends(client, form, &evict_path(node), &empty)? {
                 return Ok(());
             }

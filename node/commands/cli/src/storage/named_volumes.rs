@@ -34,6 +34,7 @@ pub(crate) fn remove(
     name: &str,
     review: &ReviewFlags,
 ) -> Result<(), Failure> {
+    let client = &review.accept.confirm(client);
     let path = format!("{PATH}/{}/remove", encode(name));
     if review.ends(client, form, &path, &Empty {})? {
         return Ok(());

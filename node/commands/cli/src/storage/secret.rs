@@ -97,6 +97,7 @@ pub fn run(
             force,
             review,
         } => {
+            let client = &review.accept.confirm(client);
             let path = format!("{}/delete?force={force}", name.route());
             let with_flag = |failure: Failure| Failure {
                 hint: failure.hint.replace("?force=true", "--force"),

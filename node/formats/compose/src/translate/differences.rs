@@ -2,7 +2,6 @@
 
 use shoal_document::{Node, nearest};
 
-use super::names;
 use crate::context::Context;
 use crate::load::Project;
 use crate::report::Report;
@@ -158,7 +157,7 @@ pub(super) fn of_project(project: &Project, context: &Context, report: &mut Repo
                 "volumes" if super::nfs::is_mounted(project, context, &node) => {
                     node.take("driver_opts");
                 }
-                "volumes" => volume(project, &key, &mut node, report),
+                "volumes" => volume(&key, &mut node, report),
                 "networks" => {
                     if let Some(driver) = node.take("driver") {
                         report.warn(driver.position, &key, "becomes a private network, which the LAN cannot reach; publish ports, or name a CNI network in `x-shoal.network`");
@@ -187,11 +186,7 @@ pub(super) fn of_project(project: &Project, context: &Context, report: &mut Repo
     remaining(&rest, "", report);
 }
 
-fn volume(project: &Project, key: &str, node: &mut Node, report: &mut Report) {
-    if node.is("external") {
-        let name = names::resource(project, node);
-        report.warn(node.position, key, &format!("is Shoal's volume `{name}`, which starts empty if it is new; the data of a Docker volume is not copied"));
-    }
+fn volume(key: &str, node: &mut Node, report: &mut Report) {
     let options = node
         .take("driver_opts")
         .filter(|it| !it.str("o").contains("bind") || it.str("device").is_empty());

@@ -74,6 +74,14 @@ macro_rules! codes {
     };
 }
 
+impl Code {
+    /// The value of `accept` that consents to this code for an object.
+    pub fn consent(self, object: impl std::fmt::Display) -> String {
+        let name = serde_json::json!(self);
+        format!("{}:{object}", name.as_str().unwrap_or_default())
+    }
+}
+
 codes! {
     Data {
         /// A mount is a copy of a directory that another service writes to.
@@ -82,6 +90,10 @@ codes! {
         VolumeShrinks,
         /// A path gets a new, empty volume.
         VolumeReplaced,
+        /// An external volume does not exist.
+        VolumeMissing,
+        /// A project that is named after its directory was created from another origin.
+        OtherOrigin,
         /// A volume keeps its data, but no service mounts it.
         VolumeUnused,
         /// An existing volume ignores its new NFS options.

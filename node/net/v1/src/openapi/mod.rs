@@ -58,6 +58,7 @@ fn document() -> Value {
     let (mut paths, mut schemas) = (Map::new(), Schemas::new());
     let mut reviewed = Vec::new();
     for (tag, operations) in operations() {
+        let operations = Vec::from_iter(operations.into_iter().map(Operation::with_consents));
         let dry_runs = operations
             .iter()
             .filter(|it| it.is_reviewed())

@@ -5,7 +5,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::consequences::{ALLOW_SECOND_WRITER, DryRun, REVIEWED};
+use crate::consequences::{ACCEPT, ALLOW_SECOND_WRITER, DryRun, REVIEWED};
 use crate::responses::ErrorBody;
 
 const JSON: &str = "application/json";
@@ -177,6 +177,17 @@ impl Operation {
             ALLOW_SECOND_WRITER,
             "Let a volume with a database get a second writer.",
         )
+    }
+
+    /// Adds the parameter for consents, if a consequence can refuse it.
+    pub(super) fn with_consents(self) -> Operation {
+        match self.is_reviewed() || self.route == "plan" {
+            true => self.query::<Vec<String>>(
+                ACCEPT,
+                "Consent to a harm that would refuse the change, as `CODE:OBJECT`.",
+            ),
+            false => self,
+        }
     }
 
     /// The operation that reports the same consequences, and changes nothing.

@@ -1,7 +1,8 @@
 //! The connections model: which workloads reach a service, by name, network, site and dependency.
 //!
 //! All services of a project share a network, and most pairs never connect. A lost connection therefore counts only if the
-//! client depends on the service or its configuration names it. A `site` that separates neighbours always counts.
+//! client depends on the service or its configuration names it. A `site` that separates neighbours, or the services of a
+//! Compose project, always counts.
 
 pub(crate) mod loopback;
 mod routes;
@@ -108,7 +109,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         out.extend(
             both.after
                 .get(own)
-                .map(|it| cut_off(&it, others, "will be")),
+                .map(|it| cut_off(&it, others, "will be").unless_accepted(own.name())),
         );
     }
     let is_cut = |one: &Id, other: &Id| cut.get(one).is_some_and(|it| it.contains(other));
@@ -218,10 +219,18 @@ fn unreachable(world: &World<'_>, server: &Id, clients: &BTreeSet<Id>) -> Warnin
         listed(clients)
     );
     let finding = server.tag(Warning::new(Code::ConnectionBroken, message));
-    clients
-        .iter()
-        .fold(finding, |finding, it| it.tag(finding))
-        .with_remedy(remedy)
+    let finding = clients.iter().fold(finding, |finding, it| it.tag(finding));
+    // A removal or a suspension is what its command asks for.
+    let stays = world.get(server).is_some_and(|it| world.runs(&it)) && !is_departing;
+    match stays && clients.iter().any(|it| are_siblings(it, server)) {
+        true => finding.with_remedy(remedy).unless_accepted(server.name()),
+        false => finding.with_remedy(remedy),
+    }
+}
+
+fn are_siblings(one: &Id, other: &Id) -> bool {
+    matches!((one, other), (Id::Service(one), Id::Service(other))
+        if one.parent().is_some_and(|it| other.parent() == Some(it)))
 }
 
 /// The workloads that could use a workload or be used by it, whatever their networks.
@@ -233,12 +242,9 @@ fn relatives<'a>(world: &World<'a>, own: &Definition<'a>) -> Vec<Definition<'a>>
     let mut all = Vec::from_iter(needed.filter(|it| world.sees(it)));
     if let Some((id, _)) = own.service() {
         all.extend(world.linked(&Link::Dependency(id.clone())));
-        // The siblings of a site's service are its copies in the other sites.
-        all.extend(if own.is_member() {
-            Vec::new()
-        } else {
-            world.siblings(id)
-        });
+        // A site's service stands for its definition, and its own siblings are its copies in the other sites.
+        let definition = id.parent().filter(|_| own.is_member());
+        all.extend(world.siblings(definition.as_ref().unwrap_or(id)));
     }
     all
 }
@@ -267,7 +273,11 @@ fn cut_by_sites(both: &Comparison<'_>, after: &Resolver<'_, '_>) -> BTreeMap<Id,
             let counts = match was {
                 Some((own, other)) if are_cut_off(&own, &other) => false,
                 Some((own, other)) if share_network(&own, &other) => true,
-                Some(_) | None => uses(after, new, &other) || uses(after, &other, new),
+                Some(_) | None => {
+                    uses(after, new, &other)
+                        || uses(after, &other, new)
+                        || new.project().is_some_and(|it| other.project() == Some(it))
+                }
             };
             let (in_site, outside) = match new.site() > other.site() {
                 true => (edit.id.clone(), other.id()),

@@ -3,6 +3,8 @@
 pub(crate) mod copies;
 mod directories;
 pub(crate) mod losses;
+mod mounts;
+mod origins;
 pub(crate) mod policies;
 pub(crate) mod stale;
 pub(crate) mod writers;
@@ -14,11 +16,10 @@ use std::sync::Arc;
 use shoal_api::isolation::Mount;
 use shoal_api::task::Demand;
 use shoal_api::{host_paths, named, nfs};
-use shoal_v1::warning::{Code, Kind, Warning};
+use shoal_v1::warning::Warning;
 
 use crate::definition::Definition;
-use crate::index::Link;
-use crate::world::{Comparison, Edit};
+use crate::world::Comparison;
 
 /// Where data outlives a task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -97,61 +98,6 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     directories::compare(both, out);
     policies::compare(both, out);
     stale::compare(&both.after, out);
-    let mut unused = BTreeMap::new();
-    for edit in &both.edits {
-        detached(both, edit, (out, &mut unused));
-    }
-    out.extend(unused.into_values());
-}
-
-/// Reports the places with data that a workload no longer mounts. `unused` gets one note for each volume.
-fn detached(
-    both: &Comparison<'_>,
-    edit: &Edit<'_>,
-    (out, unused): (&mut Vec<Warning>, &mut BTreeMap<Arc<str>, Warning>),
-) {
-    let (world, id) = (&both.after, &edit.id);
-    let [old, new] = [&edit.old, &edit.new].map(|it| it.as_ref().map(places).unwrap_or_default());
-    let exists = |name: &str| world.state.services.volumes.named.get(name).is_some();
-    for (place, own) in old.iter().filter(|it| !new.contains_key(it.0)) {
-        let has_data = match place {
-            Place::Named(name) => exists(name) && !world.change.removed_volumes.contains(&**name),
-            // An update carries the data of a sized volume to its successor, or is refused.
-            Place::Sized(_) => false,
-            Place::Host(_) | Place::Export(_) => true,
-        };
-        let successor = new.iter().find(|(other, it)| {
-            it.at == own.at && own.writes && !matches!(other, Place::Named(name) if exists(name))
-        });
-        match (successor, place) {
-            _ if !has_data => {}
-            (Some((successor, _)), _) => {
-                let message = format!(
-                    "{id}: {} gets {successor}, without the data of {place}",
-                    own.at
-                );
-                let mut finding = id.tag(Warning::new(Code::VolumeReplaced, message));
-                if let Place::Named(name) = place {
-                    finding = finding.about(Kind::Volume, name);
-                }
-                out.push(
-                    finding.with_remedy("to keep using that data, restore the previous mount"),
-                );
-            }
-            (None, Place::Named(name))
-                if world.all_linked(&Link::Volume(name.clone())).is_empty() =>
-            {
-                let message =
-                    format!("the volume {name} of {id} becomes unused, and keeps its data");
-                let note = id
-                    .tag(Warning::note(Code::VolumeUnused, message))
-                    .about(Kind::Volume, name);
-                let remedy = format!("`shoal volumes remove {name}` moves it to the trash");
-                unused
-                    .entry(name.clone())
-                    .or_insert(note.with_remedy(remedy));
-            }
-            (None, Place::Named(_) | Place::Sized(_) | Place::Host(_) | Place::Export(_)) => {}
-        }
-    }
+    origins::compare(&both.after, out);
+    mounts::compare(both, out);
 }

@@ -73,11 +73,11 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         notes[..last].iter_mut().for_each(|it| it.remedy.clear());
     }
     out.extend(notes);
-    out.extend(
-        protected_routes::uncovered(both)
-            .into_iter()
-            .map(|it| it.with_remedy("if that is unintended, protect that service's route too")),
-    );
+    for finding in protected_routes::uncovered(both) {
+        let id = finding.service().unwrap_or_default().to_owned();
+        let remedy = "protect that service's route too, or remove it first";
+        out.push(finding.with_remedy(remedy).unless_accepted(id));
+    }
     ingress::compare(both, out);
 }
 

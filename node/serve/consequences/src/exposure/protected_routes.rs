@@ -16,7 +16,8 @@ pub(super) fn weakened((id, old, new): (&ServiceId, &ServiceSpec, &ServiceSpec))
         .chain(rerouted(id, old, new));
     let warning = |it| {
         Warning::new(Code::RouteUnprotected, it)
-            .with_remedy("if that is unintended, apply the earlier file")
+            .with_remedy("to keep the route protected, restore that key")
+            .unless_accepted(id)
     };
     let mut all = Vec::from_iter(found.map(warning));
     if all.is_empty() && Decoded::of(old).all_http().any(HttpOptions::is_protected) {

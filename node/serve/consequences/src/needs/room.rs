@@ -7,8 +7,8 @@ use shoal_v1::warning::{Code, Warning};
 
 use super::{IRRELEVANT, reasons};
 use crate::definition::Id;
-use crate::placement::Cluster;
 use crate::placement::plan::{Change, Changes, forecast};
+use crate::placement::{Cluster, unavailable};
 use crate::world::{Comparison, Edit};
 
 /// Whether the number of agents can limit its instances, however idle they are.
@@ -50,16 +50,46 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     }
     if needs_trial {
         let unplaced = forecast(state, Cluster::of(state), changes).unplaced;
-        out.extend(unplaced.iter().filter_map(finding));
+        out.extend(unplaced.iter().filter_map(|it| finding(both, it)));
     }
 }
 
-fn finding(unplaced: &Unplaced) -> Option<Warning> {
+/// Whether an update stops an instance with data, and only then finds no room for its replacement.
+fn stops_database(both: &Comparison<'_>, unplaced: &Unplaced) -> bool {
+    let Shortfall::Instances { missing, wanted } = unplaced.shortfall else {
+        return false;
+    };
+    let mut edits = both
+        .edits
+        .iter()
+        .filter(|it| it.replaces && it.id.name() == unplaced.name);
+    let Some((id, old, _)) = edits.next().and_then(Edit::update) else {
+        return false;
+    };
+    let (world, has_data) = (
+        &both.after,
+        old.has_volumes() || !old.host_directories().is_empty(),
+    );
+    // An update keeps the instances on an agent that takes no new tasks.
+    let stopped = world
+        .placed(id)
+        .filter(|it| it.started.is_some() && unavailable(world.state, it.agent).is_none());
+    has_data && stopped.take(wanted as usize).count() > wanted.saturating_sub(missing) as usize
+}
+
+fn finding(both: &Comparison<'_>, unplaced: &Unplaced) -> Option<Warning> {
     let (id, why) = (&unplaced.name, reasons(&unplaced.placement));
     // A dark site receives the change when it returns.
     let mut kinds = unplaced.placement.reasons.iter().map(|it| it.kind.as_str());
     if unplaced.may_preempt || kinds.all(|it| IRRELEVANT.contains(&it)) {
         return None;
+    }
+    if stops_database(both, unplaced) {
+        let message =
+            format!("the update would stop {id}, and its replacement does not fit: {why}");
+        let refusal = Warning::new(Code::CannotStart, message).about_service(id);
+        let remedy = "request less, or make room on the agent with its data";
+        return Some(refusal.with_remedy(remedy).unless_accepted(id));
     }
     let (message, remedy) = match unplaced.shortfall {
         Shortfall::Run => return None,

@@ -39,7 +39,7 @@ fn a_connection_breaks_only_if_its_client_uses_it() {
     );
     assert_eq!(
         cluster.plan(&service("db", "").replace("default", "back")),
-        broken("db")
+        ["Refusal ConnectionBroken /shop/db /shop/web"]
     );
     assert!(cluster.of(&removal(&["/shop/idle"])).is_empty());
     assert!(cluster.of(&removal(&["/shop/db", "/shop/web"])).is_empty());
@@ -55,7 +55,7 @@ fn a_site_cuts_a_service_off_from_all_neighbours_once() {
     let moved = service("db", "site = 'home'");
     assert_eq!(
         cluster.plan(&moved),
-        ["Warning CutOffBySite /shop/db /shop/cache /shop/idle /shop/web home"]
+        ["Refusal CutOffBySite /shop/db /shop/cache /shop/idle /shop/web home"]
     );
     let all = ["web", "db", "cache", "idle"].map(|it| service(it, "site = 'home'"));
     assert!(cluster.plan(&all.concat()).is_empty());
@@ -68,9 +68,25 @@ fn a_site_cuts_a_service_off_from_all_neighbours_once() {
     );
     assert_eq!(
         cluster.plan(&service("new", "env.HOST = 'db'")),
-        ["Warning CutOffBySite /shop/db /shop/new home"]
+        ["Refusal CutOffBySite /shop/db /shop/new home"]
     );
     assert!(cluster.plan(&service("new", "")).is_empty());
+}
+
+#[test]
+fn a_site_on_part_of_a_new_project_is_refused_without_evidence_of_use() {
+    let project = |db: &str| {
+        service("web", "project = 'shop'\nsite = 'home'")
+            + &service("db", &format!("project = 'shop'\n{db}"))
+    };
+    let mut cluster = Cluster::new(&["a site:home"]);
+    assert_eq!(
+        cluster.plan(&project("")),
+        ["Refusal CutOffBySite /shop/web /shop/db home"]
+    );
+    assert!(cluster.plan(&project("site = 'home'")).is_empty());
+    cluster.apply(&project(""));
+    assert!(cluster.plan(&project("env.A = '1'")).is_empty());
 }
 
 /// A Compose service in the host's network.

@@ -67,25 +67,6 @@ fn only_a_long_running_writable_mount_is_another_writer() {
 }
 
 #[test]
-fn a_mount_that_gets_other_storage_leaves_its_data() {
-    let mut cluster = Cluster::new(&["a"]);
-    cluster.apply(&db(""));
-    let replaced = ["Warning VolumeReplaced /shop/db /shop/data"];
-    assert_eq!(
-        cluster.plan(&db("").replace("source = 'data'", "source = 'new'")),
-        replaced
-    );
-    assert_eq!(
-        cluster.plan(&db("").replace("source = 'data'", "host = '/srv'")),
-        replaced
-    );
-    assert_eq!(
-        cluster.of(&removal(&["/shop/db"])),
-        ["Note VolumeUnused /shop/db /shop/data"]
-    );
-}
-
-#[test]
 fn a_lost_volume_names_its_newest_remaining_copy() {
     let mut cluster = Cluster::new(&["a", "b", "c"]);
     cluster.apply(&db("constraints = ['hostname == a']"));

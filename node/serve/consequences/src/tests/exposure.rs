@@ -74,11 +74,11 @@ fn a_protected_path_can_fall_to_another_service_or_to_a_trusted_proxy() {
     cluster.apply(&(web("") + "[service.shop]\ncommand = 'x'\nports.http.hostnames = ['a.test']"));
     assert_eq!(
         cluster.of(&removal(&["/web"])),
-        ["Warning RouteUnprotected /web a.test/admin/"]
+        ["Refusal RouteUnprotected /web a.test/admin/"]
     );
     assert_eq!(
         cluster.plan(&web("").replace(", http.allow = ['::1']", "")),
-        ["Warning RouteUnprotected /web"]
+        ["Refusal RouteUnprotected /web"]
     );
     assert_eq!(
         cluster.of(&with_ingress(ingress("a"))),

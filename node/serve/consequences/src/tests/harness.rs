@@ -136,6 +136,8 @@ impl Harness {
         let name = words.next().unwrap();
         let mut hello =
             shoal_offers::sample::hello(NodeId(number.into()), &Name::new(name).unwrap());
+        // An agent that joins again supersedes its earlier session.
+        hello.number = self.now.as_nanos();
         hello.info.http = HostPort::new(name, 5051);
         hello.info.resources = Resources::parse(RESOURCES).unwrap();
         hello

@@ -4,6 +4,7 @@ mod connections;
 mod data;
 mod exposure;
 mod harness;
+mod mounts;
 mod needs;
 mod scope;
 

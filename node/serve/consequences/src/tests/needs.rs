@@ -42,6 +42,45 @@ fn a_definition_that_no_agent_can_start_is_reported_when_it_is_written() {
 }
 
 #[test]
+fn an_update_that_leaves_a_database_without_room_is_refused() {
+    let db = |cpus: u32| service("db", &format!("{VOLUME}\ncpus = {cpus}"));
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&(db(1) + &service("large", "cpus = 2")));
+    assert!(cluster.plan(&db(2)).is_empty());
+    assert_eq!(cluster.plan(&db(3)), ["Refusal CannotStart /db"]);
+}
+
+#[test]
+fn a_database_keeps_running_until_its_whole_site_can_grant_the_first_lease() {
+    let db = |failover: bool| {
+        let keys = format!(
+            "site = 'shop'\n{VOLUME}\nsnapshots = {{ every = '1h', failover = {failover} }}"
+        );
+        service("db", &keys)
+    };
+    let names = ["a", "b", "c"];
+    let mut cluster = Cluster::new(&["a site:shop", "b site:shop", "c site:shop"]);
+    let has_lease = |cluster: &Cluster| {
+        let services = &cluster.master.state().services;
+        let row = services.service(&id("/db")).unwrap();
+        let mut all = services.instances_of(row.number);
+        all.all(|it| row.goal.definition(it.1.configured).is_exclusive())
+    };
+    cluster.apply(&db(false));
+    let home = cluster.agents_of("/db").remove(0);
+    let (away, number) = names.into_iter().zip(2..).find(|it| it.0 != home).unwrap();
+    let conn = cluster.agents.remove(away).unwrap();
+    cluster.step(shoal_master::Input::SessionClosed(conn));
+    cluster.run(5);
+    cluster.apply(&db(true));
+    assert!(!has_lease(&cluster));
+    assert_eq!(cluster.agents_of("/db"), [home]);
+    cluster.join(&format!("{away} site:shop"), number);
+    cluster.run(30);
+    assert!(has_lease(&cluster));
+}
+
+#[test]
 fn a_rollout_that_will_wait_for_room_is_reported() {
     let web = |keys: &str| service("web", &format!("ports.http.host = 31000\n{keys}"));
     let (mut cluster, waits) = (Cluster::new(&["a", "b"]), ["Warning CannotStart /web"]);

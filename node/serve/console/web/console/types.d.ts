@@ -6,7 +6,7 @@ declare global {
   type Api<Name extends keyof components["schemas"]> = components["schemas"][Name];
   type Children = import("preact").ComponentChildren;
   /** Query parameters. Those that are null, undefined or empty are left out. */
-  type Query = Record<string, string | number | boolean | null | undefined>;
+  type Query = Record<string, string | string[] | number | boolean | null | undefined>;
   type Tone = "good" | "busy" | "warning" | "bad" | "neutral";
 
   /** The result of `useResource`. `data` stays after an error, unless the object is gone. */

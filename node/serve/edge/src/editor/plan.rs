@@ -13,18 +13,23 @@ use shoal_spec::apply::{Apply, Outcome};
 use shoal_spec::export::Specs;
 use shoal_spec::read::{MultiSite, Object};
 use shoal_v1::services::{FilePlan, PlannedChange, SpecError, TomlPlan};
-use shoal_v1::warning::{Kind, Warning};
+use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::file;
 use super::slot::Slot;
 use crate::limits::{EDITOR_ERRORS, EDITOR_MULTI_SITE};
 use crate::rollouts;
 
-/// A second writer is no error of the file: the editor offers to allow it when the request is refused.
-const REVIEW: Review = Review {
-    is_dry_run: true,
-    allows_second_writer: true,
-};
+/// A harm is no error of the file: the editor offers to accept it when the request is refused.
+fn review() -> Review {
+    let mut own = Review {
+        is_dry_run: true,
+        allows_second_writer: true,
+        ..Review::default()
+    };
+    own.consents.add_codes(Code::ALL.iter().copied());
+    own
+}
 
 /// The errors of a file, or else what applying it would do.
 pub(super) fn plan(
@@ -83,7 +88,8 @@ fn plan_objects(
                 )));
             }
             (Some(wanted), _) => {
-                let sites = rollouts::dry_run(api, caller, view, wanted, REVIEW).map_err(here)?;
+                let sites =
+                    rollouts::dry_run(api, caller, view, wanted, &review()).map_err(here)?;
                 warnings.extend(sites.warnings.iter().cloned().map(here));
                 let outcome = Outcome::of(old.map(|_| sites.unchanged));
                 let add = |specs: &mut Specs, it: &MultiSite| specs.multi_site.push(it.clone());
@@ -102,7 +108,7 @@ fn plan_objects(
             (None, None) => request.add(name.clone(), object.spec.clone()),
         }
     }
-    let planner = Planner::new(api, caller, view.clone(), REVIEW);
+    let planner = Planner::new(api, caller, view.clone(), review());
     let plan = |force| {
         planner.plan(
             &Apply {
@@ -162,8 +168,7 @@ mod tests {
         let text = "[service.a]\ncommand = 'true'\n[service.ab]\ncommand = 'true'\n";
         let (objects, _) = file::read(text, &Default::default(), &mut Vec::new()).unwrap();
         for (service, line) in [("/ab", 3), ("/a", 1), ("/other", 1)] {
-            let warning =
-                Warning::new(shoal_v1::warning::Code::Other, "/ab: why").about_service(service);
+            let warning = Warning::new(Code::Other, "/ab: why").about_service(service);
             assert_eq!(locate_warning(&objects, &warning).position.line, line);
         }
     }

@@ -49,6 +49,7 @@ pub(super) fn restart(project: &Project, force: bool) -> Result<Draft, Box<Reply
     Ok(Draft {
         stages: project.in_order(parts),
         findings,
+        ..Draft::default()
     })
 }
 
@@ -144,6 +145,7 @@ pub(super) fn suspend(project: &Project, force: bool) -> Result<Draft, Box<Reply
     Ok(Draft {
         stages,
         findings: findings.collect(),
+        ..Draft::default()
     })
 }
 
@@ -178,6 +180,7 @@ pub(super) fn resume(project: &Project, force: bool) -> Result<Draft, Box<Reply>
         false => Ok(Draft {
             stages: project.in_order(parts),
             findings,
+            ..Draft::default()
         }),
     }
 }

@@ -67,7 +67,11 @@ pub(super) fn plan(project: &Project, request: &ApplyProject) -> Result<Plan, Bo
         .planner
         .add_secrets(&project.master, &request.secrets, &mut definitions.stage)?;
     stages.push(definitions.stage);
-    let plan = project.plan(Draft { stages, findings })?;
+    let plan = project.plan(Draft {
+        stages,
+        findings,
+        ..Draft::default()
+    })?;
     Ok(Plan { sites, ..plan })
 }
 

@@ -10,6 +10,7 @@ use shoal_auth::authorize::{Caller, Denied};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, ServiceRow, Wanted};
+use shoal_consequences::Consents;
 use shoal_controllers::limits::RUNNING_OPERATIONS;
 use shoal_controllers::projects::record::{Change, Operation, Stage};
 use shoal_controllers::projects::{Obstacle, order, start};
@@ -52,6 +53,8 @@ pub(super) struct Project {
 pub(super) struct Draft {
     pub stages: Vec<Stage>,
     pub findings: Vec<Warning>,
+    /// What the request's own options consent to.
+    pub consents: Consents,
 }
 
 /// An operation whose first stage has started on a copy of the ledger.
@@ -97,7 +100,7 @@ impl Project {
         if verb != Verb::Apply || caller.prefix().is_none_or(|it| !it.is_below(&path)) {
             allowed(caller.may_change(&path))?;
         }
-        let planner = Planner::new(api, caller, view.clone(), review);
+        let planner = Planner::new(api, caller, view.clone(), review.clone());
         Ok(Project {
             api: Arc::clone(api),
             caller: caller.clone(),
@@ -115,7 +118,7 @@ impl Project {
         Permit {
             api: &self.api,
             caller: &self.caller,
-            review: self.review,
+            review: &self.review,
         }
     }
 
@@ -293,10 +296,13 @@ impl Project {
             Draft {
                 stages,
                 mut findings,
+                consents,
             },
         ) = (&self.view, draft);
         if self.verb != Verb::Apply {
-            findings.extend(self.planner.review(self.change_of(&stages))?);
+            let mut change = self.change_of(&stages);
+            change.consents = consents;
+            findings.extend(self.planner.review(change)?);
         }
         let mut operation = Operation::new(view, &self.path, self.verb, self.timeout);
         operation.stages = stages;

@@ -66,6 +66,9 @@ pub(super) fn draft(project: &Project, force: bool) -> Result<Draft, Box<Reply>>
         return Err(project.lacks("release to roll back to", "history"));
     }
     draft.stages = project.in_order(parts);
+    draft
+        .consents
+        .add_codes(force.then_some(Code::RouteUnprotected));
     Ok(draft)
 }
 

@@ -98,7 +98,14 @@ async fn start(
     for _ in 0..ROLLOUT_COMMIT_ATTEMPTS {
         let view = read(master).await?;
         let (level, wanted) = (view.state.level(), Arc::clone(&wanted));
-        let project = Project::new(api, caller, master, view, (verb, name), (timeout, review))?;
+        let project = Project::new(
+            api,
+            caller,
+            master,
+            view,
+            (verb, name),
+            (timeout, review.clone()),
+        )?;
         // Planning compiles definitions and can wait for agents, which the threads that serve Raft must not do.
         let planned = tokio::task::spawn_blocking(move || wanted.plan(&project)).await;
         let plan = planned.map_err(|error| reply::unchanged(error.to_string(), ""))??;

@@ -189,7 +189,7 @@ pub(super) async fn label(
     let permit = Permit {
         api,
         caller,
-        review: Review::default(),
+        review: &Review::default(),
     };
     for _ in 0..ROLLOUT_COMMIT_ATTEMPTS {
         let state = read_current(master).await?.state;
@@ -332,7 +332,7 @@ pub(super) async fn prune(
             master,
             view,
             (Verb::Stop, &set),
-            (DEFAULT_TIMEOUT, review),
+            (DEFAULT_TIMEOUT, review.clone()),
         )?;
         let planned = tokio::task::spawn_blocking(move || removal(&project, &request)).await;
         let (steps, removed, findings) =
@@ -364,7 +364,11 @@ fn removal(
     let objects = Vec::from_iter(members.iter().map(|it| it.object.clone()));
     let mut writes = Transaction::new(&state.records);
     let stages = vec![stage(project, &objects, request.force, &mut writes)?];
-    let findings = project.planner.review(project.change_of(&stages))?;
+    let mut change = project.change_of(&stages);
+    change
+        .consents
+        .add_codes(request.force_prune.then_some(Code::RouteUnprotected));
+    let findings = project.planner.review(change)?;
     let sized = members.iter().find(|it| it.sized_volumes);
     let sized = sized.map(|it| {
         format!(
@@ -372,11 +376,7 @@ fn removal(
             it.object.name
         )
     });
-    let opened = findings.iter().find(|it| it.code == Code::RouteUnprotected);
-    if let Some(why) = sized
-        .or(opened.map(|it| it.message.clone()))
-        .filter(|_| !request.force_prune)
-    {
+    if let Some(why) = sized.filter(|_| !request.force_prune) {
         return Err(problem(
             StatusCode::CONFLICT,
             format!("cannot prune: {why}"),

@@ -169,7 +169,7 @@ pub(super) fn draft(project: &Project, request: &StopProject) -> Result<Draft, B
     }
     Ok(Draft {
         stages,
-        findings: Vec::new(),
+        ..Draft::default()
     })
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn plan(
         .review
         .findings(permit.api, permit.caller, view, change);
     if let Some(refused) = refusal_among(&applied.findings) {
-        return Err(Box::new(review::refusal(refused)));
+        return Err(Box::new(review::refusal(&refused)));
     }
     applied.warnings = shoal_v1::warning::warnings(&applied.findings);
     rollout.define(serde_json::to_string(wanted).expect("a definition is JSON"));

@@ -45,7 +45,7 @@ pub(crate) fn sees(sight: &Sight, wanted: &MultiSite) -> bool {
 pub(crate) struct Permit<'a> {
     pub api: &'a Api,
     pub caller: &'a Caller,
-    pub review: Review,
+    pub review: &'a Review,
 }
 
 impl Permit<'_> {

@@ -28,7 +28,7 @@ pub(crate) fn dry_run(
     caller: &Caller,
     view: &View,
     wanted: &MultiSite,
-    review: Review,
+    review: &Review,
 ) -> Result<AppliedSites, String> {
     let request = ApplySites {
         wanted: wanted.clone(),

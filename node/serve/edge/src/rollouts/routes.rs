@@ -147,7 +147,7 @@ impl Call {
         Permit {
             api: &self.api,
             caller: &self.caller,
-            review: self.review,
+            review: &self.review,
         }
     }
 

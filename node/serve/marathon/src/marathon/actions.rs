@@ -89,6 +89,7 @@ impl Call<'_> {
     ) -> Changed {
         let call = Call {
             query: Some(options),
+            review: self.review.clone(),
             ..*self
         };
         let plan = |view: &View| {

@@ -186,15 +186,8 @@ impl Call<'_> {
         if let Some(one) = all.find(|one| !self.is_native && changes::changes_kind(services, one)) {
             return Err(Unchanged::Ledger(ServiceRefusal::OtherKind(one.service.clone())).into());
         }
-        let lost = change.services.iter().find_map(|one| {
-            protection::lost(
-                &one.service,
-                &services.service(&one.service)?.spec,
-                one.wanted.spec()?,
-            )
-        });
         // Marathon's clients send `force` routinely, and cannot see the protection.
-        if let Some(lost) = lost
+        if let Some(lost) = lost_protection(view, change)
             && !(self.is_native && self.flag("force", Flag::No) == Flag::Yes)
         {
             let why = format!(
@@ -227,7 +220,12 @@ impl Call<'_> {
         if let Err((_, Refused::Service(refusal))) = view.state.stage(vec![step], now) {
             return Err(Unchanged::Ledger(refusal).into());
         }
-        let change = shoal_consequences::Change::of_services(&change.services);
+        // `may_change` lets only a forced rollback weaken a protection.
+        let is_forced = lost_protection(view, change).is_some();
+        let mut change = shoal_consequences::Change::of_services(&change.services);
+        change
+            .consents
+            .add_codes(is_forced.then_some(shoal_v1::warning::Code::RouteUnprotected));
         self.review.check(self.api, self.caller, view, change).await
     }
 
@@ -291,6 +289,14 @@ fn hidden_changes(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     ];
     let changed = Vec::from_iter(all.iter().filter(|it| it.1).map(|it| it.0));
     (!changed.is_empty()).then(|| changed.join(", "))
+}
+
+/// Describes the first protection of a route that a change removes or alters.
+fn lost_protection(view: &View, change: &Change) -> Option<String> {
+    change.services.iter().find_map(|one| {
+        let old = view.state.services.service(&one.service)?;
+        protection::lost(&one.service, &old.spec, one.wanted.spec()?)
+    })
 }
 
 #[cfg(test)]

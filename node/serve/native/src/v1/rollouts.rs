@@ -165,7 +165,7 @@ pub(super) async fn history(call: &Call<'_>, name: &str) -> Outcome {
         return Ok(listing(&view, &History { versions, history }));
     };
     let (api, number, past) = (Arc::clone(call.api), asked.number, asked.spec.clone());
-    let (review, caller) = (call.review, call.caller.clone());
+    let (review, caller) = (call.review.clone(), call.caller.clone());
     call.written(view, move |view| {
         if let Some(own) = history.iter_mut().find(|it| it.number == number) {
             own.rollback_findings =

@@ -47,6 +47,10 @@ impl Fleet for Agents<'_> {
         row.is_some_and(|row| row.has_room() && self.offers.orders(id).is_none())
     }
 
+    fn is_connected(&self, id: AgentId) -> bool {
+        self.offers.agent(id).is_some_and(|row| row.is_connected())
+    }
+
     fn available(&self, id: AgentId, replaced: Option<InstanceId>) -> Resources {
         let Some(row) = self.offers.agent(id) else {
             return Resources::default();

@@ -53,7 +53,7 @@ export function path(strings, ...values) {
  */
 export function queryString(query) {
   const given = Object.entries(query).filter(([, value]) => (value ?? "") !== "");
-  const pairs = given.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`);
+  const pairs = given.flatMap(([name, values]) => [values].flat().map((value) => `${name}=${encodeURIComponent(String(value))}`));
   return pairs.length > 0 ? `?${pairs.join("&")}` : "";
 }
 

@@ -70,7 +70,8 @@ export function Action({ label, needs, change, run = (_, send) => send(), done, 
   if (!can(needs)) return null;
   const requestOf = (/** @type {FormData} */ form) => {
     const own = /** @type {Change} */ (change?.(form));
-    return { ...own, query: { ...own.query, allow_second_writer: form.has("allow_second_writer") || null } };
+    const accept = /** @type {string[]} */ (form.getAll("accept"));
+    return { ...own, query: { ...own.query, accept, allow_second_writer: form.has("allow_second_writer") || null } };
   };
   const perform = async (/** @type {FormData} */ form) => {
     setState({ isOpen: state.isOpen, isBusy: true });

@@ -58,9 +58,11 @@ export function Consequences({ change, failure }) {
   const { data, error, isCurrent } = useDryRun(change);
   const isUnanswered = error && (error.status === 0 || error.status >= 500 || error.isUnknownRoute);
   const refusal = failure ?? (isUnanswered ? undefined : error);
-  // The checkbox stays once it has appeared, because checking it ends the refusal.
+  // A checkbox stays once it has appeared, because checking it ends the refusal.
   const offersWriter = useRef(false);
   offersWriter.current ||= refusal?.body.code === "second_writer";
+  const consents = useRef(/** @type {Set<string>} */ (new Set()));
+  refusal?.body.accept?.forEach((consent) => consents.current.add(consent));
   const summary = () => {
     if (!isCurrent) return "Checking the consequences…";
     if (error?.isUnknownRoute) return "This cluster's release cannot check the consequences.";
@@ -76,5 +78,8 @@ export function Consequences({ change, failure }) {
       </section>
     `}
     ${offersWriter.current && html`<label class="check"><input type="checkbox" name="allow_second_writer" /> Allow a second writer</label>`}
+    ${[...consents.current].map((consent) => html`
+      <label key=${consent} class="check"><input type="checkbox" name="accept" value=${consent} /> Accept <code>${consent}</code></label>
+    `)}
   `;
 }

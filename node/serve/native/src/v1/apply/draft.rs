@@ -12,6 +12,7 @@ use shoal_builtin::jobs::WriteMode;
 use shoal_builtin::services::{Moment, ServiceChange};
 use shoal_chronos::Job;
 use shoal_consequences::Change;
+use shoal_controllers::projects::origin;
 use shoal_lanes::LaneRecord;
 use shoal_ledger::Proto;
 use shoal_ledger::records::Transaction;
@@ -19,7 +20,7 @@ use shoal_master::batch::{Staged, Step};
 use shoal_master::limits::ASKED_BYTES;
 use shoal_master::{Refused, View};
 use shoal_serve_core::limits::LANES;
-use shoal_serve_core::review::{Review, refusal_among, with_refusals};
+use shoal_serve_core::review::{Review, with_refusals};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{changes, lanes};
 use shoal_spec::apply::{Applied, AppliedDeployment, Apply, Outcome};
@@ -104,7 +105,7 @@ impl Planner {
     /// The consequences of a change. It blocks while agents answer.
     ///
     /// # Errors
-    /// It would add a second writer to a database.
+    /// One of them forbids it.
     pub fn review(&self, mut change: Change) -> Result<Vec<Warning>, Refusal> {
         // The answers would tell a viewer which paths exist on an agent.
         if may_deploy(&self.api, &self.caller).is_ok() {
@@ -113,8 +114,7 @@ impl Planner {
         let findings = self
             .review
             .findings(&self.api, &self.caller, &self.view, change);
-        let refusal = refusal_among(&findings).map(Refusal::from);
-        refusal.map_or(Ok(findings), Err)
+        Refusal::among(&findings).map_or(Ok(findings), Err)
     }
 
     /// `jobs` are those of Chronos files, which can be parents or children of the native ones. The ports and host
@@ -128,7 +128,7 @@ impl Planner {
         may_deploy(&self.api, &self.caller)?;
         let mut draft = Draft::default();
         // Below level 3 the steps are committed one by one, and the transaction of lanes is the likeliest to be retried.
-        self.add_lanes(request, &mut draft)?;
+        self.add_records(request, &mut draft)?;
         self.add_services(request, removed, &mut draft)?;
         for (name, job) in &request.job {
             let job = store::job(name, job, self.now.level, self.now.wall);
@@ -203,7 +203,8 @@ impl Planner {
         Ok(())
     }
 
-    fn add_lanes(&self, request: &Apply, draft: &mut Draft) -> Result<(), Refusal> {
+    /// Writes the lanes and the origin of the project in one transaction.
+    fn add_records(&self, request: &Apply, draft: &mut Draft) -> Result<(), Refusal> {
         let records = &self.view.state.records;
         let (mut writes, mut subject) = (Transaction::new(records), None);
         let mut count = records.list::<LaneRecord>().count();
@@ -241,6 +242,17 @@ impl Planner {
                 .lanes
                 .insert(name.clone(), spec.demands.clone());
             draft.outcomes.lanes.insert(name.clone(), outcome);
+        }
+        draft.change.origin.clone_from(&request.origin);
+        if let Some(origin) = &request.origin
+            && self.caller.may_change(&origin.project).is_ok()
+        {
+            origin
+                .check()
+                .map_err(|why| Refusal::invalid("invalid origin", &why))?;
+            if origin::record(&self.view.state, origin, &mut writes) {
+                subject.get_or_insert(("service", origin.project.clone()));
+            }
         }
         let step = subject.map(|it| (it, Step::Records(Proto(writes))));
         draft.steps.extend(step);

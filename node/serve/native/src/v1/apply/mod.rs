@@ -80,7 +80,7 @@ async fn apply(
                 &mut Arc::make_mut(&mut wanted).service,
             );
         }
-        let planner = Planner::new(api, caller, view, review);
+        let planner = Planner::new(api, caller, view, review.clone());
         let draft = tokio::task::spawn_blocking(move || {
             let mut draft = planner.draft(&wanted, Vec::new(), &[])?;
             let findings = planner.review(std::mem::take(&mut draft.change))?;

@@ -56,6 +56,8 @@ impl Planner {
             self.preview(request, jobs)?
         };
         for app in &all.services {
+            // Marathon's routes, which will receive it, ask for no consent.
+            draft.change.consents.add_object(app.id.as_str());
             draft
                 .change
                 .services

@@ -7,7 +7,8 @@ use shoal_auth::authorize::Denied;
 use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_master::Refused;
 use shoal_proxy::conflict::Conflict;
-use shoal_v1::warning::Warning;
+use shoal_serve_core::review;
+use shoal_v1::warning::{Severity, Warning};
 
 /// The table of a definition, such as `service`, and its id or name.
 pub(super) type Subject = (&'static str, String);
@@ -41,6 +42,18 @@ impl Refusal {
         Refusal::of(format!("{error}: {detail}"), reply)
     }
 
+    /// The refusal of a change, if one of its findings forbids it.
+    pub(super) fn among(findings: &[Warning]) -> Option<Refusal> {
+        let body = review::refusal_among(findings)?;
+        let first = findings
+            .iter()
+            .find(|it| it.severity == Severity::Refusal)?;
+        Some(Refusal {
+            subject: first.service().map(|id| ("service", id.to_owned())),
+            ..Refusal::of(first.line(), review::refusal(&body))
+        })
+    }
+
     fn of(message: String, reply: Reply) -> Refusal {
         Refusal {
             subject: None,
@@ -67,15 +80,6 @@ impl From<Conflict> for Refusal {
                 &conflict.error,
                 conflict.hint,
             )
-        }
-    }
-}
-
-impl From<&Warning> for Refusal {
-    fn from(finding: &Warning) -> Refusal {
-        Refusal {
-            subject: finding.service().map(|id| ("service", id.to_owned())),
-            ..Refusal::of(finding.line(), shoal_serve_core::review::refusal(finding))
         }
     }
 }

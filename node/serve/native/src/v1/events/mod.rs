@@ -194,7 +194,7 @@ fn gone_reply(asked: Position, gone: Gone) -> Box<Reply> {
         ),
         detail: detail.to_owned(),
         hint: format!("fetch the lists again, then resume with from={oldest}"),
-        unchanged: None,
+        ..ErrorBody::default()
     };
     Box::new(reply::json(
         StatusCode::GONE,

@@ -179,6 +179,7 @@ fn empty_plan(state: &State) -> ProjectPlan {
     ProjectPlan {
         stores_expose: state.level().supports(Feature::NeighbourFailures),
         stores_whole_batch: state.level().supports(Feature::WholeBatches),
+        stores_origin: state.level().supports(Feature::Rules6),
         ..ProjectPlan::default()
     }
 }

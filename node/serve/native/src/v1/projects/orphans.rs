@@ -98,47 +98,9 @@ pub(super) fn plan(
 ) {
     let writers = new_writers(subjects, plan);
     plan.orphans = find(request, deployed, &writers);
-    for finding in left_behind(subjects, deployed, plan) {
-        plan.add(finding);
-    }
     if let Some(refusal) = stopping(state, &writers) {
         plan.add(refusal);
     }
-}
-
-/// Warns of each new service that seems to be a renamed orphan, and starts without that one's anonymous volume.
-pub(super) fn left_behind(
-    subjects: &[Subject<'_>],
-    deployed: &BTreeMap<String, Definition>,
-    plan: &ProjectPlan,
-) -> Vec<Warning> {
-    let anonymous = |service: &Service| {
-        let volumes = containers(service).into_values().flat_map(|it| it.volumes);
-        BTreeMap::from_iter(
-            volumes
-                .filter(|it| it.anonymous)
-                .filter_map(|it| Some((it.path, it.source?))),
-        )
-    };
-    let mut all = Vec::new();
-    for new in subjects.iter().filter(|it| it.deployed.is_none()) {
-        let (id, own) = (new.id, anonymous(&additions::result(new, plan)));
-        for old in plan.orphans.iter().map(|it| &it.service) {
-            let theirs = deployed.get(old).map(|it| anonymous(&it.service));
-            let left = theirs.into_iter().flatten();
-            for (path, source) in left.filter(|it| own.get(&it.0).is_some_and(|own| *own != it.1)) {
-                let name = format!("{}/{source}", split(old).0);
-                let message =
-                    format!("{id}: {path} gets a new, empty volume, without the data of {old}");
-                let remedy = format!(
-                    "if it is the same service, mount the volume `{source}` there, and declare it in `volumes`"
-                );
-                let finding = Warning::new(Code::VolumeReplaced, message).about_service(id);
-                all.push(finding.about(Kind::Volume, name).with_remedy(remedy));
-            }
-        }
-    }
-    all
 }
 
 /// Refuses a new writer while a task of another, removed service may still write to its volume.

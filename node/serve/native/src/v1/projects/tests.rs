@@ -249,34 +249,6 @@ fn an_orphan_conflicts_with_a_new_writer_of_its_volume() {
 }
 
 #[test]
-fn a_renamed_service_is_warned_of_the_anonymous_volume_that_it_leaves() {
-    let keys = json!({ "volumes": [{ "path": "/data", "source": "old.data", "anonymous": true }] });
-    let deployed = BTreeMap::from([("/shop/old".to_owned(), definition("docker_rules", keys))]);
-    let mounted = json!({ "volumes": [{ "path": "/data", "source": "old.data" }] });
-    for (keys, path, count) in [
-        (json!({}), "/data", 1),
-        (json!({}), "/other", 0),
-        (mounted, "/data", 0),
-    ] {
-        let new = subject(keys, None);
-        let (_, mut plan) = planned(&new, &answers(Version::Wanted, &[path]));
-        plan.orphans.push(shoal_v1::projects::Orphan {
-            service: "/shop/old".to_owned(),
-            recorded: true,
-            conflict: None,
-            successor: None,
-        });
-        let found = orphans::left_behind(&[new], &deployed, &plan);
-        assert_eq!(found.len(), count, "{path}");
-        assert!(
-            found
-                .iter()
-                .all(|it| it.objects[1].name == "/shop/old.data")
-        );
-    }
-}
-
-#[test]
 fn an_unmounted_volume_has_a_warning_without_dockers_rules() {
     let answer = Ok(shoal_client::copy::InspectedImage {
         volumes: vec!["/data".to_owned()],

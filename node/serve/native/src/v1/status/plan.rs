@@ -36,7 +36,7 @@ pub(super) async fn plan(call: &Call<'_>) -> Outcome {
         old.correct_all(call.api, call.caller, &view.state, &mut apply.service);
     }
     let age = (view.index, view.age);
-    let planner = Planner::new(call.api, call.caller, view, call.review);
+    let planner = Planner::new(call.api, call.caller, view, call.review.clone());
     let plan = move || match request.apply {
         Some(native) => Ok(planner.plan(&native, all)?),
         None => Ok(Plan {

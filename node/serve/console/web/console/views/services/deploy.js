@@ -15,7 +15,7 @@ const TYPING_MS = 350;
 /** The cluster changes while the page is open, so the plan is requested again. */
 const REPLAN_MS = 5000;
 
-/** @typedef {{step: number, flag: "force" | "allow_second_writer"}} Override It applies to one request of a plan. */
+/** @typedef {{step: number, flag: "force" | "allow_second_writer" | "accept", accept: string[]}} Override It applies to one request of a plan. */
 
 const FORCE = /** @type {const} */ ({ flag: "force", label: "Apply with force", text: "If that is a deployment in progress, it is cancelled." });
 /** @type {Record<string, {flag: Override["flag"], label: string, text: string} | undefined>} By the code of the refusal. */
@@ -23,6 +23,7 @@ const OVERRIDES = {
   locked: FORCE,
   needs_force: FORCE,
   second_writer: { flag: "allow_second_writer", label: "Allow a second writer", text: "The program must support several writers." },
+  needs_consent: { flag: "accept", label: "Apply anyway", text: "It accepts only what the refusal names." },
 };
 
 export function Deploy() {
@@ -89,13 +90,15 @@ function usePlan(text) {
 /**
  * Sends the requests of a plan, and returns the URL that shows the result.
  * @param {Api<"TomlPlan">} plan
- * @param {(step: number) => Override["flag"][]} begin Is called before each request, and returns its overrides.
+ * @param {(step: number) => Override[]} begin Is called before each request, and returns its overrides.
  */
 async function apply({ project, requests, multi_site: multiSite, changes }, begin) {
   /** @type {(step: number, route: string, body: (force: boolean) => object) => Promise<unknown>} */
   const send = (step, route, body) => {
-    const flags = begin(step);
-    return post(route, body(flags.includes("force")), { allow_second_writer: flags.includes("allow_second_writer") || null });
+    const overrides = begin(step);
+    const has = (/** @type {Override["flag"]} */ flag) => overrides.some((one) => one.flag === flag);
+    const accept = overrides.flatMap((one) => one.accept);
+    return post(route, body(has("force")), { accept, allow_second_writer: has("allow_second_writer") || null });
   };
   if (project) {
     await send(0, path`projects/${project}/apply`, (force) => ({ apply: { ...requests[0], force }, sites: multiSite }));
@@ -131,7 +134,7 @@ function Workspace({ original, draftKey }) {
     try {
       const url = await apply(/** @type {Api<"TomlPlan">} */ (plan.data), (step) => {
         current = step;
-        return overrides.filter((one) => one.step === step).map(({ flag }) => flag);
+        return overrides.filter((one) => one.step === step);
       });
       if (sessionStorage.getItem(draftKey) === text) sessionStorage.removeItem(draftKey);
       navigate(url);
@@ -139,7 +142,9 @@ function Workspace({ original, draftKey }) {
       setAttempt({ error: ApiError.of(thrown), step: current, overrides });
     }
   };
-  const override = (/** @type {Override["flag"]} */ flag) => submit([...(attempt.overrides ?? []), { step: attempt.step ?? 0, flag }]);
+  const override = (/** @type {Override["flag"]} */ flag) => {
+    return submit([...(attempt.overrides ?? []), { step: attempt.step ?? 0, flag, accept: attempt.error?.body.accept ?? [] }]);
+  };
   const errors = plan.data?.errors ?? [];
   const count = plan.data?.changes.filter(({ outcome }) => outcome !== "unchanged").length ?? 0;
   const isCurrent = plan.text === text;
@@ -178,7 +183,7 @@ function Refusal({ error, canOverride, onOverride }) {
       <div class="row end">
         <${Action} label=${override.label} kind="danger" needs="POST apply" confirm="${override.label}?" run=${() => onOverride(override.flag)}>
           <p>This overrides the following refusal. ${override.text}</p>
-          <p class="muted">${error.message}</p>
+          <p class="muted prewrap">${error.message}</p>
         <//>
       </div>
     `}

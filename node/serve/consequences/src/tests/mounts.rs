@@ -1,0 +1,186 @@
+//! The changes after which a service would start without its data, and the consent to them.
+
+use shoal_controllers::projects::origin;
+use shoal_ledger::records::Transaction;
+use shoal_spec::origin::Origin;
+
+use super::*;
+use crate::Consents;
+
+fn service(name: &str, volumes: &str) -> String {
+    format!("[service.'shop/{name}']\ncommand = 'x'\nproject = 'shop'\nvolumes = [{volumes}]\n")
+}
+
+const DATA: &str = "{ path = 'data', source = 'pgdata' }";
+const REPLACED: [&str; 1] = ["Refusal VolumeReplaced /shop/db /shop/pgdata"];
+
+fn with_database() -> Cluster {
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&service("db", DATA));
+    cluster
+}
+
+#[test]
+fn a_path_with_data_gets_no_other_storage() {
+    let mut cluster = with_database();
+    for volumes in [
+        "{ path = 'data', source = 'new' }",
+        "{ path = 'data', host = '/srv' }",
+        "{ path = 'dta', source = 'pgdata' }, { path = 'data', source = 'db.data' }",
+    ] {
+        let mut found = cluster.plan(&service("db", volumes));
+        found.retain(|it| !it.starts_with("Note"));
+        assert_eq!(found, REPLACED, "{volumes}");
+    }
+    assert!(
+        cluster
+            .plan(&service(
+                "db",
+                &format!("{DATA}, {{ path = 'b', source = 'new' }}")
+            ))
+            .is_empty()
+    );
+}
+
+#[test]
+fn only_a_database_needs_consent_to_lose_its_mount() {
+    let (mut cluster, unused) = (with_database(), ["Note VolumeUnused /shop/db /shop/pgdata"]);
+    assert_eq!(cluster.plan(&service("db", "")), unused);
+    cluster.databases.push("/shop/pgdata");
+    assert_eq!(cluster.plan(&service("db", "")), REPLACED);
+    assert_eq!(cluster.of(&removal(&["/shop/db"])), unused);
+}
+
+#[test]
+fn a_consent_needs_the_code_and_the_object() {
+    let (mut cluster, mut change) = (
+        with_database(),
+        file(&service("db", "{ path = 'data', source = 'new' }")),
+    );
+    assert_eq!(
+        cluster.findings(&change)[0].consent,
+        "volume_replaced:/shop/db"
+    );
+    for other in [
+        "volume_replaced:/shop",
+        "volume_missing:/shop/db",
+        "volume_replaced",
+    ] {
+        change.consents = Consents::named([other.to_owned()]);
+        assert_eq!(cluster.of(&change), REPLACED, "{other}");
+    }
+    change.consents = Consents::named(["volume_replaced:/shop/db".to_owned()]);
+    assert_eq!(
+        cluster.of(&change),
+        ["Warning VolumeReplaced /shop/db /shop/pgdata"]
+    );
+}
+
+#[test]
+fn a_renamed_service_keeps_its_volume_or_is_refused() {
+    let (mut cluster, own) = (
+        with_database(),
+        service("pg", "{ path = 'data', source = 'pg.data' }"),
+    );
+    let refused = "Refusal VolumeReplaced /shop/pg /shop/pgdata";
+    assert_eq!(cluster.plan(&own), [refused]);
+    assert!(
+        cluster
+            .plan(&(own.clone() + &service("db", DATA)))
+            .is_empty(),
+        "a second database"
+    );
+    let mut without_orphan = |text: &str| {
+        let mut change = file(text);
+        change.remove([id("/shop/db")]);
+        cluster.of(&change)
+    };
+    assert_eq!(without_orphan(&own)[0], refused);
+    assert!(without_orphan(&service("pg", DATA)).is_empty());
+}
+
+#[test]
+fn a_mistyped_name_is_refused_also_after_a_stop() {
+    let mut cluster = with_database();
+    cluster.commit(removal(&["/shop/db"]));
+    assert_eq!(
+        cluster.plan(&service("db", &DATA.replace("pgdata", "pgdta"))),
+        REPLACED
+    );
+    for name in ["pgdata", "uploads"] {
+        assert!(
+            cluster
+                .plan(&service("db", &DATA.replace("pgdata", name)))
+                .is_empty(),
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn an_external_volume_of_a_compose_service_must_exist() {
+    let reader = |name: &str| {
+        service(
+            "tool",
+            &format!("{{ path = 'x', source = '{name}', external = true, read_only = true }}"),
+        )
+    };
+    let mut cluster = with_database();
+    assert_eq!(
+        cluster.plan(&reader("legacy")),
+        ["Refusal VolumeMissing /shop/tool /shop/legacy"]
+    );
+    assert!(cluster.plan(&reader("pgdata")).is_empty());
+    assert!(
+        cluster
+            .plan(&reader("legacy").replace("project = 'shop'", ""))
+            .is_empty()
+    );
+    assert!(
+        cluster
+            .plan(&(reader("legacy") + &service("seed", "{ path = 'y', source = 'legacy' }")))
+            .is_empty()
+    );
+    cluster.apply(&(reader("legacy") + "instances = 0"));
+    assert!(
+        cluster.plan(&reader("legacy")).is_empty(),
+        "the state exists already"
+    );
+}
+
+#[test]
+fn a_project_belongs_to_its_origin_while_it_has_services_or_volumes() {
+    let from = |repository: &str, names_project| Origin {
+        project: "/shop".to_owned(),
+        repository: Some(repository.to_owned()),
+        directory: "ci:/work".to_owned(),
+        names_project,
+    };
+    let plan = |cluster: &mut Cluster, origin| {
+        cluster.of(&Change {
+            origin: Some(origin),
+            ..file(&service("db", DATA))
+        })
+    };
+    let record = |cluster: &mut Cluster, origin| {
+        let state = cluster.view().state;
+        let mut writes = Transaction::new(&state.records);
+        let is_written = origin::record(&state, &origin, &mut writes);
+        is_written
+            .then(|| cluster.ask(shoal_master::Request::ChangeRecords(writes)))
+            .is_some()
+    };
+    let (mut cluster, refused) = (Cluster::new(&["a"]), ["Refusal OtherOrigin /shop"]);
+    assert!(record(&mut cluster, from("git/shop", true)));
+    assert!(plan(&mut cluster, from("git/blog", true)).is_empty());
+    cluster.apply(&service("db", DATA));
+    assert_eq!(plan(&mut cluster, from("git/blog", true)), refused);
+    for origin in [from("git/shop", true), from("git/blog", false)] {
+        assert!(plan(&mut cluster, origin.clone()).is_empty());
+        assert!(!record(&mut cluster, origin));
+    }
+    cluster.commit(removal(&["/shop/db"]));
+    assert_eq!(plan(&mut cluster, from("git/blog", true)), refused);
+    assert!(record(&mut cluster, from("git/blog", true)));
+    assert_eq!(plan(&mut cluster, from("git/shop", true)), refused);
+}
