@@ -195,6 +195,12 @@ pub enum Feature {
     // Level 6.
     /// The apply rules of level 6. Each `level5.rs` has the earlier ones.
     Rules6,
+    /// Old snapshots of volumes are thinned, and give way on a full disk.
+    ThinnedSnapshots,
+    /// A native job's default `delivery` is `at-most-once`, and the leader probes an agent before such a run.
+    AgentProbes,
+    /// A local override covers the releases that were applied before masters recorded it.
+    RecordedOverrides,
 }
 
 impl Feature {

@@ -85,12 +85,15 @@ pub struct VolumeGroup {
     /// The interval at which the owner takes snapshots. 0 if there is no schedule, or if masters keep it.
     #[prost(uint64, tag = "6")]
     pub every_ms: u64,
-    /// The number of snapshots to keep.
+    /// The number of newest snapshots to keep.
     #[prost(uint32, tag = "7")]
     pub keep: u32,
     /// While it is moving: for each subject, the [`VolumeGeneration::copy`] on the source.
     #[prost(uint64, repeated, tag = "8")]
     pub source_copies: Vec<u64>,
+    /// Whether older snapshots are thinned. Otherwise they are deleted.
+    #[prost(bool, tag = "9")]
+    pub thins: bool,
 }
 
 /// A move that masters have begun.

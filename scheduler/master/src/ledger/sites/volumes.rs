@@ -231,6 +231,8 @@ impl State {
                 .filter(|_| self.delegates_volumes(site))
                 .map_or(0, |it| it.as_millis() as u64),
             keep: self.snapshots_kept(site, &policies),
+            thins: self.level().supports(Feature::ThinnedSnapshots)
+                && policies.iter().any(|it| it.keep.is_none()),
         })
     }
 
