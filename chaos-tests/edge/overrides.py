@@ -172,6 +172,7 @@ def reconnect(shop: Shop) -> None:
     shop.admin("site clear /shop/web")
     shop.serves(2, boxes, "after the override is cleared")
     shop.local(boxes[0], "suspend --wait shop/web")
+    until("masters know the suspension", lambda: shop.service("web")["override"])
     shop.deploy(3, WEB + OTHERS)
     shop.serves(3, boxes, "after it is applied")
     until("no override is left", lambda: "local_override" not in shop.admin("status -o json"))

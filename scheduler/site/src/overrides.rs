@@ -37,7 +37,7 @@ pub struct Followed {
 impl Followed {
     /// Whether it should run the previous release. A decision about another release leaves it as it is.
     pub fn wants_previous(&self, known: &Override) -> bool {
-        match known.release == self.release {
+        match known.is_about(self.release) {
             true => known.is_rolled_back && self.has_previous,
             false => self.is_rolled_back,
         }
@@ -163,7 +163,7 @@ impl Overrides {
         entries: &[Entry<'_>],
     ) -> Option<&Override> {
         let known = self.get(service)?;
-        let left = releases(entries).find(|release| *release == known.release);
+        let left = releases(entries).find(|release| known.is_about(*release));
         known
             .governs(left.or(planned(plan, service))?)
             .then_some(known)

@@ -19,6 +19,8 @@ pub struct OverriddenProcess<'a> {
     pub action: Action,
     /// The release that it was about.
     pub release: i64,
+    /// The newest release that masters had when it was issued.
+    pub queued: i64,
     /// When it was issued.
     pub issued: Instant,
     /// When the member had certainly heard of it.
@@ -45,14 +47,12 @@ impl Invariant for OverridesHold {
         let Fact::Overridden(it) = fact else {
             return Ok(());
         };
-        let is_meant = it
-            .task
-            .spec
-            .fallback()
-            .is_some_and(|own| own.release == it.release);
+        let release = it.task.spec.fallback().map(|own| own.release);
+        let is_meant = release == Some(it.release);
+        let was_queued = release.is_some_and(|own| (it.release..=it.queued).contains(&own));
         let version = it.task.spec.environment.first("MARATHON_APP_VERSION");
         let (defies, turns) = match it.action {
-            Action::Suspend => (is_meant, 1),
+            Action::Suspend => (is_meant || was_queued, 1),
             Action::Rollback => (
                 is_meant && version >= Some(&Timestamp::from_nanos(it.release).to_string()),
                 it.processes,

@@ -11,7 +11,7 @@ use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_master::{Answer, Refused, Request, State, View};
 use shoal_spec::export::is_same_job;
-use shoal_spec::read::{Kind, Rendered};
+use shoal_spec::read::{Kind, MultiSite, Rendered};
 use shoal_spec::store;
 use shoal_workload::compile::{CompiledJob, CompiledService};
 use shoal_workload::{KeyError, Workload};
@@ -19,6 +19,7 @@ use shoal_workload::{KeyError, Workload};
 use super::controller::PortCheck;
 use super::decide::Outcome;
 use super::observe::{locking, matching};
+use super::record::Rollout;
 
 /// A site's service or job, as the ledger stores it.
 #[derive(Debug)]
@@ -110,8 +111,31 @@ pub(super) fn awaits_dependency(state: &State, app: &CompiledService, site: &str
         .iter()
         .filter(|path| !app.id.as_str().starts_with(&format!("{path}/")))
         .filter(|path| !(starts.contains(path) && has_started(path)))
-        .filter_map(|path| state.records.get::<super::record::Rollout>(path));
+        .filter_map(|path| state.records.get::<Rollout>(path));
     state.level().supports(Feature::SiteSettings) && all.any(|it| it.is_due_at(site))
+}
+
+/// Whether a local override keeps a site from the version of a dependency that this definition waits for.
+pub(super) fn awaits_override(
+    state: &State,
+    target: &MultiSite,
+    site: &str,
+    now: Timestamp,
+) -> bool {
+    let rendered = target.render(&target.sites(), site);
+    let Ok(Member::Service(app)) = rendered.and_then(|it| Member::read(&it, state.level(), now))
+    else {
+        return false;
+    };
+    let is_held = |rollout: Rollout| {
+        let own = rollout.sites.get(site);
+        rollout.is_due_at(site) && own.is_some_and(|it| it.is_held(rollout.target.number))
+    };
+    let others = (app.spec.dependencies.iter())
+        .filter(|path| !app.id.as_str().starts_with(&format!("{path}/")));
+    others
+        .filter_map(|path| state.records.get(path))
+        .any(is_held)
 }
 
 pub(super) fn write_service(view: &View, app: CompiledService, ports: &impl PortCheck) -> Next {

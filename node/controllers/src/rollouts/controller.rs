@@ -260,6 +260,10 @@ fn advance_all(
             for (site, seen) in &mut seen {
                 seen.is_window_closed =
                     !shoal_master::site_settings::may_update(&view.state.records, site, calendar);
+                let may_wait = |it: &Site| it.phase() == Phase::Writing || it.hold.is_some();
+                seen.awaits_override = before.target.restores.is_none()
+                    && before.sites.get(site).is_some_and(may_wait)
+                    && act::awaits_override(&view.state, &target, site, calendar);
                 let action = before.sites.get(site).and_then(decide::action);
                 let key = action.map(|action| (name.to_owned(), site.clone(), action));
                 seen.outcome = key.and_then(|key| outcomes.get(&key)?.clone());

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use shoal_spec::model::Sites;
 
-use super::record::{Pause, Phase, Rollout, Site};
+use super::record::{Hold, Pause, Phase, Rollout, Site};
 
 /// What the leader observes of one site.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +28,10 @@ pub(super) struct Observation {
     pub predates_restore: bool,
     /// See [`Site::locked_by`].
     pub locked_by: Option<String>,
+    /// The revision of the local override that is in force.
+    pub overridden: Option<i64>,
+    /// Whether an override keeps a dependency from the version that the target waits for.
+    pub awaits_override: bool,
     /// The state of what the attempt wrote.
     pub health: Health,
     /// The result of its current action, once that has one.
@@ -91,6 +95,7 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
         let mut site = rollout.sites.remove(name).unwrap_or_default();
         let is_lingering = seen.object == Object::Stopping && !seen.is_dark;
         claim(&mut site, seen);
+        site.hold = hold(&site, seen, rollout.target.number);
         site.awaits_window = awaits_window(rollout, &site, seen);
         // A site that the target drops keeps the earlier version until the target has passed all others.
         let is_kept = seen.in_earlier && !rollout.is_complete;
@@ -110,6 +115,15 @@ pub(super) fn advance(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<Str
         start_wave(rollout, policy, seen);
         catch_up(rollout, seen);
     }
+}
+
+/// A site whose dependency is held is skipped too, or it would hold up the waves of all other sites.
+fn hold(site: &Site, seen: &Observation, version: u64) -> Option<Hold> {
+    let revision = seen.overridden.or(seen.awaits_override.then_some(0))?;
+    let known = site
+        .hold
+        .filter(|it| it.revision == revision && !seen.awaits_override);
+    Some(known.unwrap_or(Hold { revision, version }))
 }
 
 /// Whether a site's update must wait for its window. A first deployment disturbs nothing, and a rollback is urgent.
@@ -151,7 +165,8 @@ fn claim(site: &mut Site, seen: &Observation) {
 fn follow(rollout: &Rollout, site: &mut Site, seen: &Observation) {
     let target = rollout.target.number;
     let is_target = site.attempt == target;
-    let is_wanted = is_target || fallback(rollout) == Some(site.attempt);
+    let is_wanted =
+        (is_target || fallback(rollout) == Some(site.attempt)) && !site.is_held(site.attempt);
     let is_paused = is_target && matches!(rollout.pause(), Pause::Operator | Pause::Failures);
     let is_foreign = site.owned.is_none() && matches!(seen.object, Object::Present { .. });
     let mut fail = |why: &str| {
@@ -230,12 +245,13 @@ fn start_wave(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<String, Obs
     let has_canaries = !policy.canaries.is_empty() && !rollout.is_promoted && !rollout.is_complete;
     let is_due =
         |site: &Site| site.is_selected && site.version != target && !site.has_failed(target);
+    let is_open = |site: &Site| !site.is_dark && !site.is_held(target);
     let is_in_turn = |name: &String| !has_canaries || policy.canaries.contains(name);
     let is_delayed = |name: &String, site: &Site| {
         seen[name].object == Object::Stopping || site.awaits_window && is_in_turn(name)
     };
     let due = rollout.sites.iter_mut().filter(|(name, site)| {
-        let is_ready = !site.is_dark && !is_delayed(name, site);
+        let is_ready = is_open(site) && !is_delayed(name, site);
         is_due(site) && is_ready && is_in_turn(name)
     });
     let size = if has_canaries {
@@ -245,7 +261,7 @@ fn start_wave(rollout: &mut Rollout, policy: &Sites, seen: &BTreeMap<String, Obs
     };
     let started = due.take(size).map(|(_, site)| start(site, target)).count();
     let is_awaited =
-        |(name, site): (&String, &Site)| is_due(site) && is_delayed(name, site) && !site.is_dark;
+        |(name, site): (&String, &Site)| is_due(site) && is_delayed(name, site) && is_open(site);
     if started > 0 || rollout.is_complete || rollout.sites.iter().any(is_awaited) {
         return;
     }
@@ -272,7 +288,7 @@ fn catch_up(rollout: &mut Rollout, seen: &BTreeMap<String, Observation>) {
     };
     for (name, site) in &mut rollout.sites {
         let has_tried = site.phase() == Phase::Failed && site.attempt >= earlier;
-        let is_behind = site.version < earlier && seen[name].in_earlier;
+        let is_behind = site.version < earlier && seen[name].in_earlier && !site.is_held(earlier);
         if is_behind && !has_tried && !site.is_busy() && !site.is_dark && !site.awaits_window {
             start(site, earlier);
         }

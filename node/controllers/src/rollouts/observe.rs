@@ -73,7 +73,7 @@ pub(super) fn darkness(state: &State) -> BTreeMap<Arc<str>, bool> {
     sites.map(|(name, site)| (name, site.is_dark())).collect()
 }
 
-/// Observes the sites that a rollout has or selects. It leaves out update windows and the outcomes of actions.
+/// Observes the sites that a rollout has or selects. It leaves out update windows, dependencies and the outcomes of actions.
 pub(super) fn sites(
     view: &View,
     darkness: &BTreeMap<Arc<str>, bool>,
@@ -114,6 +114,9 @@ pub(super) fn sites(
                 locked_by: (has_work && target.kind == Kind::Service)
                     .then(|| blocking(&state.services, &member))
                     .flatten(),
+                overridden: (target.kind == Kind::Service)
+                    .then(|| overridden(&state.services, &member))
+                    .flatten(),
                 health: match (written, target.kind) {
                     (None, _) => Health::Unproven,
                     (Some(_), Kind::Job) => Health::Healthy,
@@ -121,10 +124,18 @@ pub(super) fn sites(
                 },
                 outcome: None,
                 is_window_closed: false,
+                awaits_override: false,
             }
         });
     }
     all
+}
+
+/// An override from before format level 6 covers no queued version.
+fn overridden(services: &Services, member: &str) -> Option<i64> {
+    let row = services.service(&ServiceId::new(member).ok()?)?;
+    let known = services.unsuperseded_override(row.number)?;
+    (known.through != 0).then_some(known.revision)
 }
 
 fn predates_restore(services: &Services, member: &str) -> bool {

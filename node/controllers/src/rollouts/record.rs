@@ -120,6 +120,20 @@ pub struct Site {
     /// Whether its update must not start before its update window opens.
     #[prost(bool, tag = "16")]
     pub awaits_window: bool,
+    /// The local override that is in force there. From format level 6.
+    #[prost(message, optional, tag = "17")]
+    pub hold: Option<Hold>,
+}
+
+/// A local override, which outlasts the versions that were applied before masters heard of it.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct Hold {
+    /// The revision of the override, or 0 if it is that of a dependency.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// The newest of those versions.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
 }
 
 /// The progress of an attempt.
@@ -153,12 +167,17 @@ impl Site {
         self.phase() == Phase::Failed && self.attempt == version
     }
 
+    /// Whether a local override keeps this version from the site.
+    pub fn is_held(&self, version: u64) -> bool {
+        self.hold.is_some_and(|it| version <= it.version)
+    }
+
     pub(super) fn state(&self, target: u64) -> SiteState {
         match self.phase() {
             _ if !self.is_selected => SiteState::Removing,
             _ if self.version == target => SiteState::Updated,
             _ if self.has_failed(target) => SiteState::Failed,
-            _ if self.is_dark => SiteState::Pending,
+            _ if self.is_dark || self.is_held(target) => SiteState::Pending,
             Phase::Pulling | Phase::Writing if self.locked_by.is_some() => SiteState::Waiting,
             Phase::Pulling => SiteState::Pulling,
             Phase::Writing | Phase::Watching => SiteState::Deploying,
@@ -254,7 +273,8 @@ impl Rollout {
     pub fn state(&self) -> RolloutState {
         let is_active = |site: &Site| {
             let state = site.state(self.target.number);
-            !site.is_dark && !matches!(state, SiteState::Updated | SiteState::Failed)
+            let has_ended = matches!(state, SiteState::Updated | SiteState::Failed);
+            !site.is_dark && !has_ended && state != SiteState::Pending
         };
         match self.pause() {
             _ if self.is_removing => RolloutState::Removing,

@@ -163,7 +163,7 @@ pub enum SiteState {
     Deploying,
     /// Its wave has not started, or another deployment locks its service.
     Waiting,
-    /// It is dark, and catches up when it reconnects.
+    /// It is dark or has a local override, and catches up afterwards.
     Pending,
     /// Its pull or its deployment failed.
     Failed,

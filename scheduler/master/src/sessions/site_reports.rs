@@ -18,8 +18,8 @@ pub(crate) fn override_reported(replica: &mut Replica, agent: AgentId, bytes: &[
         let services = &replica.state.services;
         let row = services.service(&ServiceId::new(&heard.service).ok()?)?;
         let is_own = replica.state.offers.agent(agent)?.info.site()? == row.goal.spec.site()?.site;
-        heard
-            .merged(services.sites.known_override(row.number))
+        services
+            .recorded_override(&heard, replica.state.level())
             .filter(|_| is_own)
     });
     let command = news.map(|it| LedgerCommand::Services(ServicesCommand::Override(Proto(it))));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_agent::{Input, OverrideInput, OverrideOutput};
 use shoal_api::overrides::{Action, Command};
-use shoal_api::{Instant, ServiceSpec};
+use shoal_api::{Feature, Instant, ServiceSpec};
 use shoal_builtin::services::Wanted;
 use shoal_master::Request;
 
@@ -32,9 +32,23 @@ pub(super) struct Issued {
     at: Instant,
     /// The release that the command applies to, once the command is acknowledged.
     release: Option<i64>,
+    /// The newest release that masters had at the time of the command, or 0 if overrides do not cover it yet.
+    queued: i64,
     /// For each member, the time by which it has certainly received the command. A future time is
     /// postponed while the link is down.
     heard: Vec<Instant>,
+}
+
+impl Issued {
+    fn new(action: Action, at: Instant, queued: i64) -> Issued {
+        Issued {
+            action,
+            at,
+            release: None,
+            queued,
+            heard: Vec::new(),
+        }
+    }
 }
 
 impl Service {
@@ -100,12 +114,9 @@ impl Cluster {
         if rng.chance(COMMANDS) && self.agents[host.0 - MASTERS].machine.is_some() {
             use Action::{Clear, Restart, Resume, Rollback, Suspend};
             let action = any(rng, [Restart, Rollback, Rollback, Suspend, Resume, Clear]);
-            site.issued = Some(Issued {
-                action,
-                at: now,
-                release: None,
-                heard: Vec::new(),
-            });
+            let covers_queued = self.newest.1.level().supports(Feature::RecordedOverrides);
+            let queued = covers_queued.then_some(row.configured.as_nanos());
+            site.issued = Some(Issued::new(action, now, queued.unwrap_or(0)));
             let command = Command {
                 service: id.to_string(),
                 action,
@@ -173,6 +184,7 @@ impl Cluster {
         let id = site.controlled()?.id.clone();
         let (issued, members) = (site.issued.as_mut()?, &site.picture.members);
         let (action, at, release) = (issued.action, issued.at, issued.release?);
+        let queued = issued.queued;
         // A new release ends a suspension, so the old standbys may start again.
         let frees_standbys = action == Action::Suspend
             && services
@@ -215,6 +227,7 @@ impl Cluster {
             self.tell(&Fact::Overridden(OverriddenProcess {
                 action,
                 release,
+                queued,
                 issued: at,
                 heard,
                 has_known,

@@ -177,16 +177,22 @@ impl Followers {
         site.overrides().get(&self.all.get(task)?.service)
     }
 
-    /// The instances of the suspended release stay stopped while a new release replaces them.
+    /// The instances of the suspended release stay stopped while a new release replaces them. An instance of a queued
+    /// release waits too if masters launched it before they knew of a rollback: its previous release is the rejected one.
     pub fn is_suspended(&self, store: &Store, site: &Site, task: &TaskKey) -> bool {
         self.override_for(site, task).is_some_and(|known| {
-            let release = self.all[task].fallback.release;
+            let fallback = &self.all[task].fallback;
+            let (release, is_instance) = (fallback.release, !store.is_standby(task));
+            let is_uninformed = release > known.release
+                && known.rolls_back(release)
+                && !(fallback.known.as_ref()).is_some_and(|it| it.rolls_back(release));
             let is_current = || {
                 site.overrides()
                     .suspends(site.plan().map(|it| &**it), &known.service)
             };
-            known.suspends(release)
-                && (is_current() || (release == known.release && !store.is_standby(task)))
+            is_uninformed && is_instance
+                || known.suspends(release)
+                    && (is_current() || (known.is_about(release) && is_instance))
         })
     }
 

@@ -287,3 +287,33 @@ fn a_service_that_a_restore_renumbers_stays_with_its_rollout() {
         assert_eq!((site.owned, site.version), expected);
     }
 }
+
+#[test]
+fn a_local_override_outlasts_the_version_that_waited_for_the_site() {
+    let mut world = World::new("ab");
+    world.site("a").is_dark = true;
+    world.define(2);
+    world.expect("b2", Complete);
+    (world.site("a").is_dark, world.site("a").overridden) = (false, Some(7));
+    world.expect("", Complete);
+    world.define(3);
+    world.expect("a3b3", Complete);
+
+    world.site("a").overridden = Some(8);
+    world.define(4);
+    world.expect("b4", Complete);
+    world.site("a").overridden = None;
+    world.expect("a4", Complete);
+}
+
+#[test]
+fn a_site_whose_dependency_is_overridden_holds_up_no_wave() {
+    let mut world = World::new("abc");
+    world.site("a").awaits_override = true;
+    world.define(2);
+    world.expect("b2c2", Complete);
+    world.define(3);
+    world.expect("b3c3", Complete);
+    world.site("a").awaits_override = false;
+    world.expect("a3", Complete);
+}

@@ -45,7 +45,7 @@ pub(super) fn local_override(inspector: &Inspector<'_>, id: &ServiceId) -> Optio
     let known = inspector.view.state.services.override_of(id)?;
     let (state, by) = (known.state(), &known.by);
     let message = format!(
-        "service {id} is {state} in its site (last changed by {by}), until a new version is applied or the override is cleared"
+        "service {id} is {state} in its site (last changed by {by}), until the override is cleared or a later version is applied"
     );
     let next = format!("shoal site clear {id}");
     Some(

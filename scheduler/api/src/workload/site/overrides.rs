@@ -76,10 +76,10 @@ pub struct Override {
     /// The newest release in the site at that time.
     #[prost(int64, tag = "3")]
     pub release: i64,
-    /// Whether that release and older ones have no processes.
+    /// Whether the releases that it covers have no processes.
     #[prost(bool, tag = "4")]
     pub is_suspended: bool,
-    /// Whether the tasks of that release run the previous one.
+    /// Whether the tasks of that release, and of newer ones that it covers, run the previous one.
     #[prost(bool, tag = "5")]
     pub is_rolled_back: bool,
     /// The operator.
@@ -88,12 +88,19 @@ pub struct Override {
     /// When it was decided, in nanoseconds since the Unix epoch.
     #[prost(int64, tag = "7")]
     pub at: i64,
+    /// It also covers the releases up to this one, which masters had when they recorded it. [`Override::UNRECORDED`]
+    /// until then, and 0 below level 6. It precedes `restart`, so that a recorded copy wins a merge.
+    #[prost(int64, tag = "9")]
+    pub through: i64,
     /// Rises with each restart. It merges separately, so a restart on an outdated member undoes nothing.
     #[prost(int64, tag = "8")]
     pub restart: i64,
 }
 
 impl Override {
+    /// The [`Override::through`] of a decision that no master has heard of. It covers every release.
+    pub const UNRECORDED: i64 = -1;
+
     /// Returns `None` if `bytes` are not an encoded override.
     pub fn parse(bytes: &[u8]) -> Option<Override> {
         Override::decode(bytes).ok()
@@ -105,12 +112,27 @@ impl Override {
 
     /// Whether it changes what a release does.
     pub fn governs(&self, release: i64) -> bool {
-        self.suspends(release) || (self.is_rolled_back && release == self.release)
+        self.suspends(release) || self.rolls_back(release)
+    }
+
+    /// Whether a release was applied without knowledge of this decision.
+    fn covers(&self, release: i64) -> bool {
+        self.through == Self::UNRECORDED || release <= self.release.max(self.through)
+    }
+
+    /// Whether a release is the one that it was decided about, or was queued behind that one.
+    pub fn is_about(&self, release: i64) -> bool {
+        release >= self.release && self.covers(release)
+    }
+
+    /// Whether the tasks of a release run the previous one.
+    pub fn rolls_back(&self, release: i64) -> bool {
+        self.is_rolled_back && self.is_about(release)
     }
 
     /// Whether it suspends a release.
     pub fn suspends(&self, release: i64) -> bool {
-        self.is_suspended && release <= self.release
+        self.is_suspended && self.covers(release)
     }
 
     /// Its effect, for display.
@@ -147,9 +169,10 @@ impl Override {
             }
             Action::Rollback | Action::Suspend => {
                 self.is_suspended = action == Action::Suspend || self.suspends(newest);
-                self.is_rolled_back =
-                    action == Action::Rollback || (self.is_rolled_back && self.release == newest);
-                self.release = newest;
+                if !self.rolls_back(newest) {
+                    (self.is_rolled_back, self.release) = (action == Action::Rollback, newest);
+                }
+                self.through = Self::UNRECORDED;
             }
             Action::Resume => self.is_suspended = false,
             Action::Clear => (self.is_suspended, self.is_rolled_back) = (false, false),
@@ -242,10 +265,31 @@ impl TaskSpec {
 mod tests {
     use super::*;
 
+    /// The result of an action, as masters record it if they have no newer release.
     fn after(known: &Override, action: Action, release: i64, at: i64) -> Override {
-        known
-            .clone()
-            .after(action, release, "root", Timestamp::from_nanos(at))
+        let now = Timestamp::from_nanos(at);
+        Override {
+            through: release,
+            ..known.clone().after(action, release, "root", now)
+        }
+    }
+
+    #[test]
+    fn a_decision_covers_every_release_until_masters_record_it() {
+        let now = Timestamp::from_nanos(1);
+        for action in [Action::Suspend, Action::Rollback] {
+            let local = Override::default().after(action, 2, "root", now);
+            assert!(local.governs(99));
+            let recorded = Override {
+                through: 4,
+                ..local.clone()
+            };
+            let restarted = local.after(Action::Restart, 2, "root", now);
+            let merged = restarted.merged(Some(&recorded)).unwrap();
+            assert_eq!([2, 4, 5].map(|it| merged.governs(it)), [true, true, false]);
+            let suspended = merged.after(Action::Suspend, 4, "root", now);
+            assert_eq!(suspended.rolls_back(2), action == Action::Rollback);
+        }
     }
 
     #[test]

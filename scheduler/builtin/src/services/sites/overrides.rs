@@ -3,8 +3,10 @@
 //! Agents enforce an override on every task, replacements included. Meanwhile the ledger neither evaluates nor
 //! continues an update.
 
+use std::collections::BTreeSet;
+
 use shoal_api::overrides::{Action, Override};
-use shoal_api::{FormatLevel, Instant, ServiceId, Timestamp};
+use shoal_api::{Feature, FormatLevel, Instant, ServiceId, Timestamp};
 use shoal_ledger::Proto;
 
 use crate::limits::SERVICE_VERSIONS;
@@ -54,7 +56,8 @@ impl Services {
         let known = self.sites.known_override(row.number)?;
         let releases = self.definitions.releases(id);
         let mut instances = self.instances_of(row.number);
-        let is_left = instances.any(|(_, it)| releases.get(&it.configured) == Some(&known.release));
+        let is_about = |release: &i64| known.is_about(*release);
+        let is_left = instances.any(|(_, it)| releases.get(&it.configured).is_some_and(is_about));
         let release = if is_left {
             known.release
         } else {
@@ -72,12 +75,21 @@ impl Services {
         now: Timestamp,
     ) -> Option<ServicesCommand> {
         let known = self.override_of(id)?;
-        Some(ServicesCommand::Override(Proto(known.clone().after(
-            action,
-            known.release,
-            by,
-            now,
-        ))))
+        // The masters' clock could outrank a later decision of a dark site.
+        Some(ServicesCommand::Override(Proto(Override {
+            revision: known.revision.saturating_add(1),
+            ..known.clone().after(action, known.release, by, now)
+        })))
+    }
+
+    /// What a master should propose of an agent's copy, if that is news.
+    pub fn recorded_override(&self, heard: &Override, level: FormatLevel) -> Option<Override> {
+        let row = self.service(&ServiceId::new(&heard.service).ok()?)?;
+        let mut merged = heard.merged(self.sites.known_override(row.number))?;
+        if !level.supports(Feature::RecordedOverrides) {
+            merged.through = 0;
+        }
+        Some(merged)
     }
 
     /// The override of a service, unless a new release has been applied since.
@@ -138,21 +150,36 @@ impl Services {
         let Ok(id) = ServiceId::new(&reported.service) else {
             return;
         };
-        let Some(service) = self.service(&id).map(|row| row.number) else {
+        let Some((service, newest)) = self.service(&id).map(|it| (it.number, it.configured)) else {
             return;
         };
-        let Some(merged) = reported.merged(self.sites.known_override(service)) else {
+        let Some(mut merged) = reported.merged(self.sites.known_override(service)) else {
             return;
         };
+        // The proposer may lag behind the ledger, so only apply knows which releases were queued.
+        if merged.through == Override::UNRECORDED {
+            merged.through = newest.as_nanos();
+        }
         if self.unsuperseded_override(service).is_some() {
             self.definitions
                 .update(&id, |row| row.goal.since = now.time);
             self.set_update_timers(service);
         }
+        let mut releases = self.definitions.releases(&id);
+        releases.retain(|_, it| *it > merged.release && merged.is_about(*it));
+        // These instances have the rejected release as their previous one. Their replacements can roll back.
+        let known = self.sites.known_override(service);
+        let is_new =
+            |it: &i64| merged.rolls_back(*it) && !known.is_some_and(|old| old.rolls_back(*it));
+        let uninformed = self.instances.select(service, |it| {
+            it.placed().is_some() && releases.get(&it.configured).is_some_and(is_new)
+        });
+        uninformed.into_iter().for_each(|it| self.stop(it, out));
+        let about = BTreeSet::from_iter(releases.into_values().chain([merged.release]));
         self.sites.update_override(service, |row| {
-            row.rejected.retain(|release| *release != merged.release);
-            row.rejected
-                .splice(..0, merged.is_rolled_back.then_some(merged.release));
+            row.rejected.retain(|release| !about.contains(release));
+            let rejected = about.into_iter().rev().filter(|_| merged.is_rolled_back);
+            row.rejected.splice(..0, rejected);
             row.rejected.truncate(SERVICE_VERSIONS);
             row.known = Some(merged);
         });
@@ -255,19 +282,72 @@ mod tests {
     }
 
     fn report(world: &mut World, action: Action) {
-        let newest = row(world).goal.configured.as_nanos();
+        report_about(world, action, row(world).goal.configured.as_nanos());
+    }
+
+    /// The site has decided while `newest` was its newest release.
+    fn report_about(world: &mut World, action: Action, newest: i64) {
         let blank = Override {
             service: "/till".to_owned(),
             ..Override::default()
         };
-        world
-            .apply(ServicesCommand::Override(Proto(blank.after(
-                action,
-                newest,
-                "root",
-                world.now.wall,
-            ))))
-            .unwrap();
+        // The site's clock is far behind.
+        let heard = blank.after(action, newest, "root", Timestamp::from_nanos(1));
+        let recorded = world.services.recorded_override(&heard, world.now.level);
+        let command = ServicesCommand::Override(Proto(recorded.unwrap()));
+        world.apply(command).unwrap();
+    }
+
+    #[test]
+    fn an_override_outlasts_queued_releases_but_not_a_later_one() {
+        for action in [Action::Suspend, Action::Rollback] {
+            let mut world = updating(release(1));
+            world.place();
+            let (number, seen) = (row(&world).number, row(&world).configured.as_nanos());
+            change(&mut world, Wanted::Spec(Box::new(release(3))));
+            change(&mut world, Wanted::Spec(Box::new(release(4))));
+            report_about(&mut world, action, seen);
+            assert!(world.services.holds_update(row(&world)));
+            let (newest, now) = (row(&world).configured, world.now.time);
+            let previous = world.services.previous(&id("/till"), newest, now);
+            let wanted = if action == Action::Rollback { 1 } else { 3 };
+            assert_eq!(previous.unwrap().1.spec.config, wanted);
+            change(&mut world, Wanted::Spec(Box::new(release(5))));
+            assert_eq!(world.services.unsuperseded_override(number), None);
+        }
+    }
+
+    #[test]
+    fn a_rollback_replaces_an_instance_that_was_launched_without_it() {
+        let mut world = updating(release(1));
+        world.place();
+        let seen = row(&world).configured.as_nanos();
+        change(&mut world, Wanted::Spec(Box::new(release(3))));
+        world.claim();
+        report_about(&mut world, Action::Rollback, seen);
+        let all = world.services.instances_of(row(&world).number);
+        let staying =
+            all.filter(|(_, it)| it.placed().unwrap().fate == crate::services::Fate::Stays);
+        assert_eq!(
+            Vec::from_iter(staying.map(|(_, it)| it.configured.as_nanos())),
+            [seen]
+        );
+    }
+
+    #[test]
+    fn a_clear_does_not_outrank_a_later_local_decision() {
+        let mut world = updating(release(1));
+        report(&mut world, Action::Suspend);
+        let (till, wall) = (id("/till"), world.now.wall);
+        let known = world.services.override_of(&till).unwrap().clone();
+        let clear = world
+            .services
+            .lift_override(&till, Action::Clear, "ops", wall);
+        world.apply(clear.unwrap()).unwrap();
+        let release = known.release;
+        let again = known.after(Action::Suspend, release, "root", Timestamp::from_nanos(1));
+        let recorded = world.services.recorded_override(&again, world.now.level);
+        assert!(recorded.unwrap().suspends(release));
     }
 
     #[test]
