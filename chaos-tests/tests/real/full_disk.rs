@@ -50,7 +50,15 @@ fn nodes_start_on_a_full_disk_and_run_their_tasks() {
         nodes.end_without_quorum();
         return shoal_testkit::skip("needs the right to mount a tmpfs");
     };
-    nodes.start("m1", &["--roles=master", "--bootstrap-expect=1"]);
+    // The disk is too small for scheduled backups.
+    nodes.start(
+        "m1",
+        &[
+            "--roles=master",
+            "--bootstrap-expect=1",
+            "--backup-interval=0secs",
+        ],
+    );
     nodes.start("a1", AGENT);
     nodes.until_usable("m1", 1);
     let (spec, starts) = (nodes.path("db.toml"), nodes.path("starts"));

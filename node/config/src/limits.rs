@@ -1,9 +1,5 @@
 //! The limits of this crate, each with what happens when it is reached and the source of its value.
 
-use std::time::Duration;
-
-/// The time between scheduled backups in a TLS cluster, unless `backup_interval` is set.
-pub const BACKUP_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The highest value of `backup_keep`.
 pub const BACKUPS_KEPT: usize = 1_000;
 pub(crate) use shoal_auth::limits::ACLS_BYTES;

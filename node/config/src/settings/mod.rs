@@ -281,7 +281,7 @@ settings! {
         "how long the agent keeps the sandbox of a finished task after its last change; the delay shrinks as the disk fills";
     gc_disk_headroom: Fraction, Value("0.1"), Restart,
         "the fraction of the disk that sandbox garbage collection keeps free";
-    backup_interval: Option<Span>, Unset("`1hrs` with `tls`, otherwise no backups"), Restart,
+    backup_interval: Span, Value("1hrs"), Restart,
         "how often a master takes a backup; `0secs` turns scheduled backups off";
     backup_keep: BackupCount, Value("48"), Restart,
         "how many of its scheduled backups a master keeps";
