@@ -164,6 +164,10 @@ pub const CUTOVER_STOP: Duration = Duration::from_secs(600);
 
 /// Snapshots of volumes in a cluster. Beyond it, only a snapshot that replaces another is taken. Ours.
 pub const VOLUME_SNAPSHOTS: usize = 10_000;
+/// Snapshots in a cluster from which the oldest thinned ones are removed. Ours.
+pub const CROWDED_SNAPSHOTS: usize = VOLUME_SNAPSHOTS / 10 * 9;
+/// Thinned snapshots that one command removes. The others follow. Ours.
+pub const SNAPSHOTS_REMOVED_AT_ONCE: usize = 100;
 /// How long the holder of the newest snapshot may be disconnected. Then another agent gets a new one. Ours.
 pub const SNAPSHOT_HOLDER_AWAY: Duration = Duration::from_secs(30);
 /// Snapshots in the inventory of one agent. More: masters refuse and count it. Ours.

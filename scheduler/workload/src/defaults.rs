@@ -18,7 +18,7 @@ pub const LANE_TIMEOUT: Duration = Duration(600_000);
 
 /// The `interval` of a check.
 pub const CHECK_INTERVAL: Duration = Duration(5_000);
-/// `snapshots.keep`.
+/// The newest snapshots that stay without `snapshots.keep`.
 pub const SNAPSHOTS_KEPT: u32 = 3;
 /// `health.grace`.
 pub const HEALTH_GRACE: Duration = Duration(60_000);

@@ -31,6 +31,13 @@ pub const SPOOL_MEMORY_BYTES: usize = 4 * 1024 * 1024;
 pub const SCRUB_BYTES_PER_SECOND: u64 = 4 * 1024 * 1024;
 /// Bytes of shared blocks that a snapshot verifies however recent the previous one is.
 pub const SCRUB_BYTES: u64 = 32 * 1024 * 1024;
+/// Snapshots on one agent from which it deletes the oldest thinned ones. Ours: below the limit of an inventory.
+pub const CROWDED_SNAPSHOTS: usize = 1_800;
+/// Thinned snapshots leave 1/N of a disk free, where N is this value. Less free: the oldest are deleted. Ours: twice
+/// the reserve at which new snapshots fail.
+pub const THINNED_FREE_PART: u64 = 10;
+/// The most free bytes that thinned snapshots leave, however large the disk is. Ours.
+pub const THINNED_FREE_BYTES: u64 = 10 << 30;
 /// How long the deletion of a snapshot waits for its readers. Longer: it is refused.
 pub const SNAPSHOT_LOCK: Duration = Duration::from_millis(200);
 /// Bytes in the header of one edited file. More: refused.

@@ -9,6 +9,7 @@ pub mod record;
 pub mod retention;
 pub mod schedule;
 mod temporary;
+pub mod thinning;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,9 @@ use self::retention::Listing;
 use self::schedule::Schedule;
 use self::temporary::TemporaryCopies;
 use crate::grace::Grace;
-use crate::limits::{SNAPSHOT_DELAY, SNAPSHOT_HOLDER_AWAY, SNAPSHOT_TICK, SNAPSHOTS_AT_ONCE};
+use crate::limits::{
+    CROWDED_SNAPSHOTS, SNAPSHOT_DELAY, SNAPSHOT_HOLDER_AWAY, SNAPSHOT_TICK, SNAPSHOTS_AT_ONCE,
+};
 use crate::{Controller, Inputs, Round, volumes};
 
 /// What [`Snapshots`] asks of the shell.
@@ -136,6 +139,7 @@ impl Controller for Snapshots {
         self.set_timers(round, &schedules);
         self.start_due(round, &schedules);
         self.record_failures(round, &schedules);
+        remove_surplus(round);
         self.has_work |= self.temporary.sweep(round);
     }
 
@@ -281,6 +285,16 @@ impl Snapshots {
     }
 }
 
+/// Keeps the ledger below its limit of snapshots. The holders delete the data when they next report their inventory.
+fn remove_surplus(round: &mut Round<Snapshots>) {
+    let state = &round.view.state;
+    let surplus = retention::surplus(state, CROWDED_SNAPSHOTS);
+    if !surplus.is_empty() && round.requests.is_empty() {
+        let commit = retention::commit(state, None, &surplus);
+        round.requests.push_back((commit, None));
+    }
+}
+
 /// The next stage of a snapshot, or `None` at its end.
 fn advance(
     round: &mut Round<Snapshots>,
@@ -300,7 +314,7 @@ fn advance(
         }
         // A second transaction on the same records would conflict.
         Stage::Recording(new, _) if round.requests.is_empty() => {
-            let removed = retention::replaced(&state, &new, plan.keep);
+            let removed = retention::replaced(&state, &new, plan.retention);
             round.requests.push_back((
                 retention::commit(&state, Some(&new), &removed),
                 Some(subject.clone()),
@@ -310,7 +324,8 @@ fn advance(
         Stage::Waiting | Stage::Recording(..) => Some(stage),
         Stage::Listed(_) if inventory::is_reported_by(&state, plan.holder) => None,
         Stage::Listed(stored) => {
-            let orphans = retention::orphans(&state.records, stored, plan.keep).into_iter();
+            let newest = plan.retention.newest;
+            let orphans = retention::orphans(&state.records, stored, newest).into_iter();
             round
                 .effects
                 .extend(orphans.map(|id| Effect::Delete(plan.holder, id)));

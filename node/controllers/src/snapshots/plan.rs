@@ -9,7 +9,7 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_master::State;
 
 use super::record::{Part, SnapshotRecord};
-use super::retention::kept;
+use super::retention::Retention;
 use crate::limits::VOLUME_SNAPSHOTS;
 use crate::volumes::{agent_name, settled_agent};
 
@@ -26,8 +26,8 @@ pub struct Plan {
     pub volumes: Vec<OwnedVolume>,
     /// One for each volume.
     pub parts: Vec<Part>,
-    /// The number of snapshots to keep.
-    pub keep: u32,
+    /// The snapshots to keep.
+    pub retention: Retention,
     /// The generation of the volumes and the snapshot's serial number, from level 4.
     pub position: Option<(Rank, u64)>,
 }
@@ -40,9 +40,9 @@ impl Plan {
     pub fn of(state: &State, subject: &Subject) -> Result<Plan, String> {
         let (source, group) = (settled_agent(state, subject)?, state.moves_with(subject));
         let (parts, volumes) = contents(state, &group);
-        let (keep, all) = (kept(state, &group), SnapshotRecord::all(state));
+        let (retention, all) = (Retention::of(state, &group), SnapshotRecord::all(state));
         let own = Vec::from_iter(all.iter().filter(|it| it.covers(subject)));
-        if all.len() >= VOLUME_SNAPSHOTS && own.len() < keep as usize {
+        if all.len() >= VOLUME_SNAPSHOTS && own.len() < retention.newest as usize {
             return Err(format!(
                 "the cluster has {VOLUME_SNAPSHOTS} snapshots; delete some, or lower `snapshots.keep`"
             ));
@@ -67,7 +67,7 @@ impl Plan {
             holder,
             volumes,
             parts,
-            keep,
+            retention,
         })
     }
 
@@ -79,6 +79,7 @@ impl Plan {
             parts: self.parts.clone(),
             generation: ranks.collect(),
             serial: self.position.map_or(0, |it| it.1),
+            lacks_policy: self.retention.lacks_policy,
             ..SnapshotRecord::default()
         }
     }

@@ -48,6 +48,9 @@ pub struct SnapshotRecord {
     /// The id of the off-site backup of which it is a temporary copy, for one restore. From level 5.
     #[prost(string, optional, tag = "85")]
     pub backup: Option<String>,
+    /// Whether no service of its volumes had the key `snapshots`. From level 6.
+    #[prost(bool, tag = "86")]
+    pub lacks_policy: bool,
 }
 
 impl Record for SnapshotRecord {

@@ -43,6 +43,7 @@ pub enum Source {
 
 /// What a copy writes. `V` names a volume.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "a copy has one target")]
 pub enum Target<V = OwnedVolume> {
     /// The staging directories of volumes.
     Volumes(Fence, Vec<V>),
@@ -113,6 +114,9 @@ pub struct Snapshot {
     pub origins: Vec<u64>,
     /// Rises within a series, with gaps. 0 if unknown.
     pub serial: u64,
+    /// If its series is thinned, how many of the newest snapshots stay when their holder needs the space. Since level 6.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_at_least: Option<u32>,
 }
 
 impl Snapshot {

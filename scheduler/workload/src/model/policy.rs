@@ -105,7 +105,8 @@ table! {
         /// The time between two snapshots, such as `"1h"`. At least `"10s"`. Default: only `shoal volumes snapshot`
         /// takes them.
         pub every: Option<Duration>,
-        /// How many snapshots of each instance are kept, from 1 to 100. Default: 3.
+        /// Keeps only this many snapshots of each instance, from 1 to 100. Default: the newest 3 stay, and older ones are
+        /// thinned to minutes, hours and days.
         pub keep: Option<u32>,
         /// When its agent is down, another agent starts it from the newest snapshot, and later writes are lost. It runs only
         /// under a lease: from its `site` if it has one, and otherwise from a majority of the masters. A change restarts it.

@@ -94,10 +94,15 @@ impl Cluster {
                     inventory::reconcile(state, agent, &listing, state.records.revision()).request
                 });
         }
+        // Half of the runs thin their snapshots, which keeps at least as many.
+        let snapshots = match self.queue.now().as_nanos().count_ones() & 1 {
+            0 => json!({ "every": "10s", "keep": KEEP }),
+            _ => json!({ "every": "10s" }),
+        };
         let keys = json!({
             "command": "1000000000 0 0", "cpus": 0.01, "memory": "32MiB", "instances": 2,
             "volumes": [{ "path": "data", "size": "1MiB" }],
-            "snapshots": { "every": "10s", "keep": KEEP },
+            "snapshots": snapshots,
         });
         let service = serde_json::from_value(keys).expect("it is a service");
         let stored =

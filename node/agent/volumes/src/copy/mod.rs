@@ -126,6 +126,8 @@ impl Copies {
             replicas
                 .iter()
                 .try_for_each(|replica| snapshots::discard(&replica.0))?;
+            // The retry may then fit.
+            self.snapshots.make_room(total)?;
         }
         let progress = received?;
         for stage in &mut stages {
@@ -200,9 +202,9 @@ impl Copies {
         export().and(stage.remove())
     }
 
-    /// Deletes the staging that no pass has used for the time `idle`.
+    /// Deletes the staging that no pass has used for the time `idle`, and the thinned snapshots that crowd the disk.
     pub fn sweep(&self, idle: Duration) -> io::Result<()> {
-        let mut outcome = self.snapshots.sweep();
+        let mut outcome = self.snapshots.sweep().and(self.snapshots.make_room(0));
         for directory in snapshots::directories(&self.staging)? {
             let is_snapshot = snapshots::is_staging(&directory);
             let used = directory.metadata().and_then(|about| about.modified());

@@ -2,6 +2,7 @@
 //!
 //! A snapshot enters by one rename and never changes. It exists exactly while its record does.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -112,6 +113,44 @@ impl Snapshots {
                 tracing::warn!(id = about.id, %error, "cannot delete an old snapshot");
             }
         }
+        if let Err(error) = self.make_room(0) {
+            tracing::warn!(%error, "cannot make room among the snapshots");
+        }
+        Ok(())
+    }
+
+    /// Deletes the oldest thinned snapshots while they crowd the disk or the inventory. `wanted` bytes should fit too.
+    pub(super) fn make_room(&self, wanted: u64) -> io::Result<()> {
+        self.give_way(|held| {
+            let disk = rustix::fs::statvfs(&self.0)?;
+            let [free, all] =
+                [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
+            let least = (all / limits::THINNED_FREE_PART).min(limits::THINNED_FREE_BYTES);
+            // Some file systems report no size.
+            let is_short = all > 0 && free < least.saturating_add(wanted);
+            Ok(is_short || held > limits::CROWDED_SNAPSHOTS)
+        })
+    }
+
+    /// Deletes the oldest thinned snapshots while `is_short` holds for the number of snapshots. Masters learn of it from
+    /// the inventory.
+    pub(super) fn give_way(&self, is_short: impl Fn(usize) -> io::Result<bool>) -> io::Result<()> {
+        let mut held = directories(&self.0)?.len();
+        if held == 0 || !is_short(held)? {
+            return Ok(());
+        }
+        for id in thinned(&self.list()?) {
+            match self.delete(id) {
+                Ok(()) => {
+                    held = held.saturating_sub(1);
+                    tracing::info!(id, "deleted a thinned snapshot to make room");
+                }
+                Err(error) => tracing::warn!(id, %error, "cannot delete a thinned snapshot"),
+            }
+            if !is_short(held)? {
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -147,6 +186,25 @@ impl Snapshots {
             .then(|| self.0.join(id))
             .ok_or_else(|| missing(id))
     }
+}
+
+/// The ids of the snapshots that may give way, oldest first as in `all`. The newest one of the same volumes and
+/// generation decides how many stay.
+fn thinned(all: &[Snapshot]) -> Vec<&str> {
+    let mut spared = BTreeMap::new();
+    let mut ids = Vec::new();
+    for it in all.iter().rev() {
+        let key = (&it.series, &it.paths, &it.origins, it.generation);
+        let left = spared
+            .entry(key)
+            .or_insert(it.keep_at_least.unwrap_or(u32::MAX).max(1));
+        if *left == 0 && it.keep_at_least.is_some() {
+            ids.push(it.id.as_str());
+        }
+        *left = left.saturating_sub(1);
+    }
+    ids.reverse();
+    ids
 }
 
 fn record(directory: &Path) -> io::Result<Option<Record>> {

@@ -241,5 +241,6 @@ fn learn(
         is_learned: true,
         is_missing: false,
         backup: None,
+        lacks_policy: false,
     })
 }

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_controllers::offsite::TargetRecord;
-use shoal_controllers::volumes::subjects;
 use shoal_lanes::LaneRecord;
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
-use shoal_workload::defaults::{SNAPSHOTS_KEPT, volume_name};
+use shoal_workload::defaults::volume_name;
 use shoal_workload::model::{Service, Snapshots};
 
 use super::{Place, mounted};
@@ -27,7 +26,7 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         out.extend(renumbered(world, id, old, new));
         if old.has_volumes() {
             out.extend(shrunk(id, old, new));
-            out.extend(fewer_snapshots(world, id, old, new));
+            out.extend(schedule_ended(id, old, new));
         }
     }
     for (name, new) in &world.change.lanes {
@@ -72,33 +71,12 @@ fn snapshots(spec: &ServiceSpec) -> Option<Snapshots> {
     Decoded::of(spec).native()?.snapshots.clone()
 }
 
-/// Omitting `snapshots` ends the schedule, and lowers `keep` to its default.
-fn fewer_snapshots(
-    world: &World<'_>,
-    id: &ServiceId,
-    old: &ServiceSpec,
-    new: &ServiceSpec,
-) -> Vec<Warning> {
-    let [before, after] = [old, new].map(|it| snapshots(it).unwrap_or_default());
-    let mut all = Vec::new();
-    if before.every.is_some() && after.every.is_none() && new.has_volumes() {
-        let finding = about(
-            id,
-            Code::NotBackedUp,
-            "its volumes get no more scheduled snapshots",
-        );
-        all.push(finding.with_remedy("to keep them, restore `snapshots.every`"));
-    }
-    let [before, after] = [before, after].map(|it| it.keep.unwrap_or(SNAPSHOTS_KEPT));
-    let has_more = |subject| super::copies::snapshots(world, subject).count() > after as usize;
-    if after < before && subjects(world.state, id.as_str()).iter().any(has_more) {
-        let why = format!(
-            "`snapshots.keep` falls from {before} to {after}, so the next snapshot can delete the older ones permanently"
-        );
-        let remedy = "save those that you need with `shoal volumes export --snapshot ID`";
-        all.push(about(id, Code::SnapshotsPruned, why).with_remedy(remedy));
-    }
-    all
+fn schedule_ended(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<Warning> {
+    let [before, after] = [old, new].map(|it| snapshots(it).and_then(|it| it.every));
+    (before.is_some() && after.is_none() && new.has_volumes()).then(|| {
+        let why = "its volumes get no more scheduled snapshots";
+        about(id, Code::NotBackedUp, why).with_remedy("to keep them, restore `snapshots.every`")
+    })
 }
 
 /// Closing a gap stops an instance before its replacement starts, and the replacement has other volumes.

@@ -113,15 +113,10 @@ fn sized_volumes_shrink_and_go_to_the_trash_with_their_service() {
 }
 
 #[test]
-fn fewer_snapshots_are_reported_if_any_would_go() {
+fn the_end_of_scheduled_snapshots_is_reported() {
     let mut cluster = Cluster::new(&["a", "b"]);
     cluster.apply(&db("snapshots = { every = '1h', keep = 9 }"));
     assert_eq!(cluster.plan(&db("")), ["Warning NotBackedUp /shop/db"]);
-    let one = db("snapshots = { every = '1h', keep = 1 }");
-    cluster.snapshot("/shop/data", "b", 1);
-    assert!(cluster.plan(&one).is_empty());
-    cluster.snapshot("/shop/data", "b", 2);
-    assert_eq!(cluster.plan(&one), ["Warning SnapshotsPruned /shop/db"]);
 }
 
 #[test]

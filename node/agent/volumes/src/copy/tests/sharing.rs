@@ -205,3 +205,29 @@ fn snapshots_of_whole_files_are_restored_and_exported_like_pooled_ones() {
         assert!(archive::is_complete(&tar) && tar.len() as u64 > 10 * BLOCK);
     }
 }
+
+#[test]
+fn only_thinned_snapshots_give_way_and_the_oldest_first() {
+    let rig = Rig::new();
+    rig.file("table");
+    let take = |number, keep_at_least| {
+        let mut target = snapshot(number);
+        if let Target::Snapshot { about, keep } = &mut target {
+            (about.keep_at_least, *keep) = (keep_at_least, u32::MAX);
+        }
+        let difference = rig.difference(&target, Some(&FROZEN)).unwrap();
+        rig.receive(&target, Pass::Final, &difference).unwrap();
+    };
+    let left_of = |most| {
+        let snapshots = &rig.copies.snapshots;
+        snapshots.give_way(|held| Ok(held > most)).unwrap();
+        let all = snapshots.list().unwrap();
+        Vec::from_iter(all.iter().map(|it| it.id.parse::<u64>().unwrap()))
+    };
+    take(1, None);
+    (2..=6).for_each(|number| take(number, Some(2)));
+    assert_eq!(left_of(5), [1, 3, 4, 5, 6]);
+    assert_eq!(left_of(0), [1, 5, 6]);
+    take(7, None);
+    assert_eq!(left_of(0), [1, 5, 6, 7]);
+}

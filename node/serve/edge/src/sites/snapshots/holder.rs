@@ -18,6 +18,10 @@ use shoal_serve_core::state::Api;
 use super::call::{Action, Call, Claim};
 use crate::limits;
 
+const _: () = assert!(
+    shoal_volumes::limits::CROWDED_SNAPSHOTS < shoal_controllers::limits::INVENTORY_SNAPSHOTS
+);
+
 /// Answers a neighbour's request about snapshots.
 pub async fn answer(api: &Api, request: Request<Incoming>) -> Reply {
     let forbidden = |why: &str| reply::problem(StatusCode::FORBIDDEN, why, "", "");

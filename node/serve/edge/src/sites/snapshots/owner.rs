@@ -60,6 +60,7 @@ impl Owner {
             generation: group.newest()?.rank(),
             origins: paths.iter().map(|it| origin(it).unwrap_or(0)).collect(),
             paths,
+            keep_at_least: group.thins.then_some(group.keep),
             ..Snapshot::default()
         };
         Some(Owner {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use shoal_client::copy::Snapshot;
+use shoal_controllers::snapshots::thinning;
 
 /// Whether both have the same labels with the same origins. Unknown origins match no known ones.
 pub(super) fn has_same_volumes(one: &Snapshot, other: &Snapshot) -> bool {
@@ -12,7 +13,8 @@ pub(super) fn has_same_volumes(one: &Snapshot, other: &Snapshot) -> bool {
 }
 
 /// The snapshots to delete after the commit of `new`, with their holders. The newest `keep` remain, counting `new`,
-/// and so does the last one of each earlier generation. An incomplete list only makes it delete less.
+/// and so do the last one of each earlier generation and the history of a thinned series. An incomplete list only makes
+/// it delete less.
 pub(super) fn expired<'a, H>(
     held: &'a [(H, Snapshot)],
     new: &Snapshot,
@@ -21,11 +23,17 @@ pub(super) fn expired<'a, H>(
     let mut older = Vec::from_iter(held);
     older.retain(|(_, it)| has_same_volumes(it, new) && it.order() < new.order());
     older.sort_by_key(|(_, it)| Reverse(it.order()));
+    let all = Vec::from_iter([new].into_iter().chain(older.iter().map(|it| &it.1)));
+    let history = match new.keep_at_least {
+        Some(_) => thinning::survivors(&all, |it| it.taken),
+        None => Vec::new(),
+    };
+    let history = BTreeSet::from_iter(history.iter().map(|it| it.order()));
     let (mut generations, mut position) = (BTreeSet::from([new.generation]), 1);
     older.retain(|(_, it)| {
         position += 1;
         let is_last = generations.insert(it.generation);
-        !is_last && position > keep
+        !is_last && position > keep && !history.contains(&it.order())
     });
     older
 }
@@ -75,5 +83,20 @@ mod tests {
         held[1].origins.clear();
         held[2].paths = vec!["/other:.".to_owned()];
         assert_eq!(deleted(&held, 1), [4]);
+    }
+
+    #[test]
+    fn a_thinned_series_keeps_the_first_of_each_minute() {
+        let at = |serial| Snapshot {
+            taken: serial * 20,
+            keep_at_least: Some(2),
+            ..snapshot(2, serial)
+        };
+        let held = Vec::from_iter((1..8).map(|serial| ((), at(serial))));
+        let expired = expired(&held, &at(8), 2);
+        assert_eq!(
+            Vec::from_iter(expired.iter().map(|it| it.1.serial)),
+            [5, 4, 2]
+        );
     }
 }

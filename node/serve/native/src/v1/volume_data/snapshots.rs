@@ -146,7 +146,7 @@ pub(in crate::v1) async fn take(
     let plan = Plan::of(&state, subject)?;
     let new = copy(copier, &plan).await?;
     let removed = records::commit(&copier.master, Some(&new), |state| {
-        retention::replaced(state, &new, plan.keep)
+        retention::replaced(state, &new, plan.retention)
     });
     for old in removed.await.map_err(|it| it.to_string())? {
         if state.has_session(old.agent()) {
@@ -157,7 +157,7 @@ pub(in crate::v1) async fn take(
     if let Ok(state) = read(&copier.master).await
         && !inventory::is_reported_by(&state, plan.holder)
     {
-        for id in retention::orphans(&state.records, stored, plan.keep) {
+        for id in retention::orphans(&state.records, stored, plan.retention.newest) {
             delete(copier, plan.holder, &id).await;
         }
     }
@@ -205,6 +205,7 @@ async fn copy(copier: &Copier, plan: &Plan) -> Result<SnapshotRecord, String> {
         series: plan.series().to_owned(),
         paths: plan.parts.iter().map(Part::label).collect(),
         source: plan.source_name.clone(),
+        keep_at_least: plan.retention.thins.then_some(plan.retention.newest),
         ..Snapshot::default()
     };
     // The agent keeps everything, because only a recorded snapshot may replace an older one.
