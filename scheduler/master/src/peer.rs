@@ -96,6 +96,10 @@ pub enum LedgerMessage {
         /// Those that were renewed.
         sessions: Vec<i64>,
     },
+    /// From the leader: ping an agent whose session the receiver holds.
+    Probe { agent: AgentId },
+    /// The answer to `Probe`, once the agent has answered.
+    Probed { agent: AgentId },
 }
 
 /// One command on its way to the leader.
@@ -127,6 +131,9 @@ impl LedgerMessage {
             | LedgerMessage::OpenTunnel { .. } => FormatLevel::FIRST,
             LedgerMessage::KvTouch { .. } | LedgerMessage::KvTouched { .. } => {
                 Feature::CoordinationStore.level()
+            }
+            LedgerMessage::Probe { .. } | LedgerMessage::Probed { .. } => {
+                Feature::AgentProbes.level()
             }
         }
     }

@@ -72,13 +72,13 @@ pub(super) enum Next {
     Done(Outcome),
 }
 
-pub(super) fn write_job(state: &State, job: CompiledJob, now: Timestamp) -> Next {
+pub(super) fn write_job(state: &State, mut job: CompiledJob, now: Timestamp) -> Next {
     let jobs = &state.jobs;
-    if jobs
-        .job(&job.name)
-        .is_some_and(|old| is_same_job(&old.spec, &job.spec))
-    {
-        return Next::Done(Ok(0));
+    if let Some(old) = jobs.job(&job.name) {
+        store::keep_disabled(old, &mut job.spec);
+        if is_same_job(&old.spec, &job.spec) {
+            return Next::Done(Ok(0));
+        }
     }
     let site = shoal_api::site::policy_in(&job.demands);
     if let Some(Err(why)) = site.map(|own| jobs.check_site_size(&job.name, &own.site)) {

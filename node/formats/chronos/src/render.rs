@@ -8,7 +8,7 @@ use shoal_api::job::JobSpec;
 use shoal_document::sparse::{merged, pruned};
 use shoal_workload::defaults::{CPUS, JOB_DISK, MANUAL_SCHEDULE, MEMORY};
 use shoal_workload::model::{
-    Command, Duration, EnvValue, Job, NetworkMode, Protocol, Pull, Runtime, Short,
+    Command, Delivery, Duration, EnvValue, Job, NetworkMode, Protocol, Pull, Runtime, Short,
 };
 
 use crate::Dialect;
@@ -16,7 +16,13 @@ use crate::Dialect;
 /// The definition of a job in Chronos' format, without its name, trigger and counters.
 pub fn stored(spec: &JobSpec) -> Map<String, Value> {
     let definition = match Job::stored(&spec.definition) {
-        Some(job) => serde_json::from_value(crate::job::kept(&render("", &job), Dialect::Three)),
+        Some(mut job) => {
+            // Chronos has another default, and a client that writes back what it read must not change the job.
+            if spec.delivery == shoal_api::job::Delivery::AtMostOnce {
+                job.delivery = Some(Delivery::AtMostOnce);
+            }
+            serde_json::from_value(crate::job::kept(&render("", &job), Dialect::Three))
+        }
         None => serde_json::from_slice(&spec.definition),
     };
     definition.unwrap_or_default()

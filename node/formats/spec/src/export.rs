@@ -50,6 +50,9 @@ pub struct Specs {
     /// The number of matching definitions. Pages hold the services, then the jobs, then the lanes.
     #[serde(default)]
     pub total: usize,
+    /// The jobs that are disabled although their files do not say so. An apply leaves them disabled.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub switched_off: Vec<String>,
     /// The definitions for many sites. They have a route of their own, so the client adds them.
     #[serde(skip)]
     pub multi_site: Vec<MultiSite>,
@@ -78,6 +81,9 @@ impl Specs {
         let errors = compile::job(name, &native, VALIDATED_AT).err();
         self.warn(&format!("job {name}"), warnings, errors);
         self.document.job.insert(name.to_owned(), native);
+        if crate::store::is_switched_off(spec) {
+            self.switched_off.push(name.to_owned());
+        }
     }
 
     /// Adds a lane, from the JSON of its native definition.
@@ -159,10 +165,13 @@ pub fn job(spec: &JobSpec) -> Exported<Job> {
     };
     if let Some(read) = level2::job("a", &native, VALIDATED_AT) {
         let definition = read.spec.definition;
-        return job::export(&JobSpec {
+        let mut exported = job::export(&JobSpec {
             definition,
             ..spec.clone()
         });
+        // The two formats have different defaults.
+        exported.native.delivery = native.delivery;
+        return exported;
     }
     // The ledger disables a job and replaces its trigger without writing a definition.
     (native.schedule, native.depends_on) = Default::default();

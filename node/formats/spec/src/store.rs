@@ -9,8 +9,10 @@ mod merge;
 mod tests;
 
 pub use merge::{chronos_update, marathon_update};
+use shoal_api::job::{Delivery, JobSpec, Switch, Trigger};
 use shoal_api::lane::LaneSpec;
 use shoal_api::{Feature, FormatLevel, Timestamp};
+use shoal_builtin::jobs::JobRow;
 use shoal_workload::compile::{self, CompiledJob, CompiledService};
 use shoal_workload::{KeyError, Workload};
 
@@ -74,12 +76,33 @@ pub fn job(
 ) -> Result<CompiledJob, Vec<KeyError>> {
     let mut compiled = compile::job(name, job, now)?;
     check_keys(job, level)?;
+    // The compiler gives Chronos' default, which is that of earlier levels too.
+    let is_default = job.delivery.is_none() && compiled.spec.delivery == Delivery::Once;
+    if is_default && level.supports(Feature::AgentProbes) {
+        compiled.spec.delivery = Delivery::AtMostOnce;
+    }
     if !level.supports(Feature::Workloads) {
         compiled.spec = level2::job(compiled.name.as_str(), job, now)
             .ok_or_else(needs_level)?
             .spec;
     }
     Ok(compiled)
+}
+
+/// Whether a job is disabled although its native definition does not say so.
+pub fn is_switched_off(spec: &JobSpec) -> bool {
+    spec.switch == Switch::Off && !Job::stored(&spec.definition).is_some_and(|it| it.disabled)
+}
+
+/// Keeps a job disabled if a command has disabled it. Call this whenever a job is applied over `old`, before comparing
+/// or writing it. A job in Chronos' format replaces the switch, as in Chronos.
+pub fn keep_disabled(old: &JobRow, new: &mut JobSpec) {
+    // A job whose schedule has ended disables itself, and a new schedule enables it.
+    let is_manual = matches!(&old.spec.trigger, Trigger::Schedule(it) if it.times == Some(0));
+    let has_ended = old.left == Some(0) && !is_manual;
+    if is_switched_off(&old.spec) && !has_ended && Job::stored(&new.definition).is_some() {
+        new.switch = Switch::Off;
+    }
 }
 
 /// A lane as a ledger of this level stores it.

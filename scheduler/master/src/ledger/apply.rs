@@ -91,6 +91,7 @@ impl Applier<'_> {
                     self.state.services.assign_all_indexes(level);
                 }
                 self.begin_directories(before);
+                self.state.jobs.adopt_default_delivery(before, level);
                 self.recheck_pins();
                 self.state.claim_all_hostnames();
                 Outcome::Charter

@@ -265,6 +265,10 @@ impl Master {
         }
         if let Some(leader) = &mut self.leader {
             leader.tick(&mut self.replica, &mut self.autopilot);
+            let own = self.replica.config.raft;
+            for agent in leader.scheduler.probes.take_unsent() {
+                self.sessions.probe(&mut self.replica, own, agent);
+            }
         }
         self.send_proposals();
         if let Some(leader) = &self.leader {
@@ -372,10 +376,18 @@ impl Master {
             LedgerMessage::KvTouched { request, sessions } => {
                 self.kv.touched(replica, request, sessions)
             }
+            LedgerMessage::Probe { agent } => self.sessions.probe(replica, from, agent),
+            LedgerMessage::Probed { agent } => self.probe_answered(agent),
             LedgerMessage::Hash { index, hash } => self.hashes.compare(replica, from, index, hash),
             LedgerMessage::Removed { raft, incarnation } => {
                 replica.on_removal_notice(from, raft, incarnation)
             }
+        }
+    }
+
+    fn probe_answered(&mut self, agent: shoal_api::AgentId) {
+        if let Some(leader) = &mut self.leader {
+            leader.scheduler.probes.answered(agent);
         }
     }
 
@@ -469,7 +481,11 @@ impl Master {
             AgentMessage::Updates(updates) => {
                 sessions.queue_updates(replica, conn, agent, epoch, updates)
             }
-            AgentMessage::Pong => {}
+            AgentMessage::Pong => match sessions.take_prober(conn) {
+                Some(leader) if leader == replica.config.raft => self.probe_answered(agent),
+                Some(leader) => replica.send(leader, LedgerMessage::Probed { agent }),
+                None => {}
+            },
             // The agent has seen a newer session, so this one is obsolete.
             AgentMessage::Stale { .. } => sessions.drop_session(replica, conn),
             AgentMessage::Restarting { back_within } => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::member::MemberStatus;
 use shoal_api::session::{AgentMessage, Hello};
 use shoal_api::site::{REMOTE_PING, REMOTE_SILENCE};
-use shoal_api::{AgentId, AgentInfo, Epoch, Instant, LaunchIndex, NodeId, TaskKey};
+use shoal_api::{AgentId, AgentInfo, Epoch, Instant, LaunchIndex, NodeId, RaftId, TaskKey};
 
 use crate::input::Conn;
 
@@ -61,6 +61,8 @@ pub struct Session {
     pub known: KnownTasks,
     /// The dependencies that were sent last.
     pub dependencies: Option<shoal_api::dependencies::Dependencies>,
+    /// The leader that waits for the agent's next pong.
+    pub prober: Option<RaftId>,
     node: NodeId,
     /// Whether the agent is in a remote site: outside the gossip, behind a slow and metered link.
     is_remote: bool,
@@ -160,6 +162,7 @@ impl Connections {
             phase: Phase::Opening,
             known,
             dependencies: None,
+            prober: None,
             node: agent.node,
             is_remote: agent.is_confined(),
             heard: now,
@@ -208,6 +211,10 @@ impl Connections {
 
     pub fn get(&self, conn: Conn) -> Option<&Session> {
         self.by_conn.get(&conn)
+    }
+
+    pub fn get_mut(&mut self, conn: Conn) -> Option<&mut Session> {
+        self.by_conn.get_mut(&conn)
     }
 
     pub fn remove(&mut self, conn: Conn) -> Option<Session> {

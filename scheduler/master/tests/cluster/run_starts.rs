@@ -76,11 +76,15 @@ impl World {
 
 /// Adds a job whose first run is due.
 fn add_job(cluster: &mut Cluster) {
+    add_job_with(cluster, Delivery::Once);
+}
+
+fn add_job_with(cluster: &mut Cluster, delivery: Delivery) {
     let Request::ChangeJobs(JobsCommand::Write(mut write)) = restore::duplicates::local_job()
     else {
         unreachable!()
     };
-    write.spec.delivery = Delivery::Once;
+    write.spec.delivery = delivery;
     write.spec.task.resources = Resources::parse("cpus:0.5;mem:32").unwrap();
     let leader = cluster.leader();
     cluster.ask(leader, Request::ChangeJobs(JobsCommand::Write(write)));
@@ -174,4 +178,41 @@ fn a_read_that_is_answered_late_launches_no_run() {
         cluster.step(follower, input);
     }
     assert_eq!(launches(&cluster), []);
+}
+
+/// Two agents have their sessions on one master, and the first that is probed for a run has just died.
+#[test]
+fn a_run_that_cannot_move_goes_to_an_agent_that_answers() {
+    for is_on_leader in [true, false] {
+        let mut cluster = Cluster::new(3);
+        cluster.run(Duration::from_secs(5));
+        let leader = cluster.leader();
+        let mut masters = cluster.masters.keys();
+        let on = *masters.find(|id| (**id == leader) == is_on_leader).unwrap();
+        cluster.agent(on, 100);
+        cluster.agent(on, 101);
+        add_job_with(&mut cluster, Delivery::AtMostOnce);
+        let pinged = |cluster: &Cluster| {
+            let pings = cluster
+                .to_agents
+                .iter()
+                .filter(|it| it.2 == MasterMessage::Ping);
+            Vec::from_iter(pings.map(|it| it.1))
+        };
+        cluster.run(Duration::from_millis(600));
+        let [dead] = pinged(&cluster)[..] else {
+            panic!("not one probe: {:?}", cluster.to_agents)
+        };
+        cluster.run(Duration::from_millis(1_100));
+        assert_eq!(launches(&cluster), []);
+        let conn = pinged(&cluster).into_iter().find(|it| *it != dead).unwrap();
+        let message = AgentMessage::Pong;
+        cluster.step(on, Input::Session { conn, message });
+        cluster.run(Duration::from_millis(300));
+        let sent = cluster
+            .to_agents
+            .iter()
+            .filter(|it| matches!(it.2, MasterMessage::Launch { .. }));
+        assert_eq!(Vec::from_iter(sent.map(|it| it.1)), [conn]);
+    }
 }

@@ -85,9 +85,9 @@ words! {
 words! {
     /// What happens to a run whose agent is unreachable.
     pub enum Delivery {
-        /// It moves to another agent only if it was not seen to start.
+        /// It moves to another agent if it was not seen to start, so it can start twice.
         Once,
-        /// It never moves.
+        /// It never starts twice.
         AtMostOnce,
         /// It starts again on another agent.
         AtLeastOnce,

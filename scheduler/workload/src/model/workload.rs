@@ -267,7 +267,7 @@ workload! {
         pub start_deadline: Option<Duration>,
         /// Which missed runs start after an outage of the masters. Default: `"last"`, or `"all"` with `start_deadline`.
         pub catch_up: Option<CatchUp>,
-        /// What happens to a run whose agent is unreachable. Default: `"once"`.
+        /// What happens to a run whose agent is unreachable. Default: `"at-most-once"`.
         pub delivery: Option<Delivery>,
         /// With `delivery = "local"`, what an agent does while its clock looks wrong. Default: `"run"`.
         pub untrusted_clock: Option<UntrustedClock>,
@@ -277,7 +277,7 @@ workload! {
         pub repeated_hour: Option<RepeatedHour>,
         /// Fixed host ports that lead into the job's `network`.
         pub port_mappings: Vec<PortMapping>,
-        /// Whether the job is paused. Default: false.
+        /// Whether the job is paused. Without it, an apply does not undo `shoal job disable`. Default: false.
         pub disabled: bool,
         /// Whether dependent jobs run even if this job fails. Default: false.
         pub allow_failure: bool,

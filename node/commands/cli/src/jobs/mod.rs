@@ -375,7 +375,10 @@ pub(crate) fn planned(
         Outcome::Updated => "written anew",
         Outcome::Unchanged => "none",
     };
+    let stays_disabled =
+        outcome == Outcome::Unchanged && old.as_ref().is_some_and(|it| !it.enabled);
     let (upcoming, parents) = match &job.spec.trigger {
+        Trigger::Schedule(_) if stays_disabled => (Vec::new(), Vec::new()),
         Trigger::Schedule(schedule) => {
             let write = JobWrite::new(job.name, job.spec.clone(), job.past, WriteMode::Apply, now);
             let start = start_after(&write, schedule, old.as_ref());

@@ -234,7 +234,8 @@ pub(super) fn native_pair(
     let name = one.name.trim_start_matches('/');
     let specs = found(client.get(&format!("{}/{}", export::PATH, encode(name))))?;
     let specs = specs.map(parse::<Specs>).transpose()?;
-    let deployed = specs.unwrap_or_default().document;
+    let specs = specs.unwrap_or_default();
+    let deployed = specs.document;
     if let Some(new) = one.lane() {
         let old = deployed.lane.get(name);
         let same = old.filter(|old| compile::lane(name, old) == compile::lane(name, new));
@@ -242,7 +243,8 @@ pub(super) fn native_pair(
     }
     if one.kind == Kind::Job {
         let job = one.job(FormatLevel::NEWEST, shoal_host::clock::calendar())?;
-        let new = export::job(&job.spec).native;
+        let mut new = export::job(&job.spec).native;
+        new.disabled |= specs.switched_off.iter().any(|it| it == name);
         return Ok((deployed.job.get(name).map(to_json), json!(new)));
     }
     let mut new = export::service(&stored_apps(one, FormatLevel::NEWEST)?[0].spec).native;

@@ -114,8 +114,6 @@ codes! {
         ImageVolumeDiscarded,
         /// Instances restart under other indexes, without their data.
         InstancesRenumbered,
-        /// The next snapshot deletes older ones.
-        SnapshotsPruned,
         /// Snapshots or backups omit a mount.
         NotBackedUp,
         /// Local files or edits do not reach their destination.
@@ -238,8 +236,6 @@ codes! {
         Unchanged,
         /// A service that exited with 0 does not run again.
         NotRepeated,
-        /// A file enables a disabled job.
-        JobEnabled,
         /// A job runs without a removed parent.
         JobLosesParent,
         /// A backfill may repeat runs that have succeeded.

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
-use shoal_api::job::JobSpec;
+use shoal_api::job::{Delivery, JobSpec};
 use shoal_api::service::{ServiceId, ServiceSpec};
 use shoal_api::{Feature, FormatLevel, Timestamp};
 use shoal_chronos::Dialect;
@@ -71,10 +71,15 @@ pub fn chronos_update(
         &export::job(&sent.spec),
     )?;
     let new = super::job(name, &new, level_of(&workload), now).map_err(|it| KeyError::join(&it))?;
+    // The default depends on the ledger's level, which may be above that of the keys.
+    let is_default = Job::stored(&new.spec.definition).is_some_and(|it| it.delivery.is_none());
     sent.spec = JobSpec {
         trigger: sent.spec.trigger.clone(),
         ..new.spec
     };
+    if is_default && (old.delivery, sent.spec.delivery) == (Delivery::AtMostOnce, Delivery::Once) {
+        sent.spec.delivery = old.delivery;
+    }
     sent.demands = new.demands;
     Ok(())
 }

@@ -631,3 +631,48 @@ fn the_keys_that_only_masters_read_restart_nothing_and_survive_an_update_through
         );
     }
 }
+
+fn stored_job(keys: &str) -> JobSpec {
+    let native = toml::from_str(&format!("command = 'x'\nschedule = '0 3 * * *'\n{keys}")).unwrap();
+    job("a", &native, FormatLevel::NEWEST, VALIDATED_AT)
+        .unwrap()
+        .spec
+}
+
+#[test]
+fn a_native_job_starts_twice_only_if_it_asks_for_that() {
+    let (default, once) = (stored_job(""), stored_job("delivery = 'once'"));
+    assert_eq!(
+        [default.delivery, once.delivery],
+        [Delivery::AtMostOnce, Delivery::Once]
+    );
+    assert!(!export::is_same_job(&default, &once));
+    assert_eq!(export::job(&default).native.delivery, None);
+    assert_eq!(shoal_chronos::stored(&default)["delivery"], "at-most-once");
+}
+
+#[test]
+fn a_file_enables_only_a_job_that_a_file_has_disabled() {
+    use shoal_builtin::jobs::{JobWrite, Jobs, JobsCommand, Past, WriteMode};
+
+    for (keys, wanted) in [("", Switch::Off), ("disabled = true", Switch::On)] {
+        let (mut jobs, name) = (Jobs::default(), shoal_api::job::JobName::new("a").unwrap());
+        let old = JobSpec {
+            switch: Switch::Off,
+            ..stored_job(keys)
+        };
+        let write = JobWrite::new(
+            name.clone(),
+            old,
+            Past::default(),
+            WriteMode::Apply,
+            VALIDATED_AT,
+        );
+        let now = shoal_builtin::services::Moment::new(shoal_api::Instant::ZERO, VALIDATED_AT);
+        jobs.apply(now, JobsCommand::Write(Box::new(write)), &mut Vec::new())
+            .unwrap();
+        let mut new = stored_job("retries = 2");
+        keep_disabled(jobs.job(&name).unwrap(), &mut new);
+        assert_eq!(new.switch, wanted);
+    }
+}

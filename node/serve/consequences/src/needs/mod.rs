@@ -19,7 +19,6 @@ use shoal_controllers::images::record::{ImageRecord, id_in};
 use shoal_v1::consequences::Outcome;
 use shoal_v1::placement::Placement;
 use shoal_v1::warning::{Code, Kind, Warning};
-use shoal_workload::model::Job;
 
 use crate::definition::{Definition, Id};
 use crate::index::Link;
@@ -180,32 +179,8 @@ fn can_run(world: &World<'_>, spec: &JobSpec, demands: &[Demand]) -> bool {
         })
 }
 
-/// Warns if a file enables a job that something other than its file has disabled.
-fn enabled_again(world: &World<'_>, name: &JobName, new: &JobSpec) -> Option<Warning> {
-    // A job whose schedule has ended disables itself.
-    let old = &world
-        .state
-        .jobs
-        .job(name)
-        .filter(|it| it.left != Some(0))?
-        .spec;
-    let is_enabled = old.switch == Switch::Off && new.switch == Switch::On;
-    (is_enabled && !Job::stored(&old.definition).is_some_and(|it| it.disabled)).then(|| {
-        let finding = Warning::new(
-            Code::JobEnabled,
-            format!("this file enables the disabled job {name}"),
-        );
-        finding
-            .about(Kind::Job, name)
-            .with_remedy("to keep it disabled, set `disabled = true`")
-    })
-}
-
 fn job(world: &World<'_>, name: &JobName, (new, demands): (&JobSpec, &[Demand])) -> Vec<Warning> {
-    let (id, mut all) = (
-        Id::Job(name.clone()),
-        Vec::from_iter(enabled_again(world, name, new)),
-    );
+    let (id, mut all) = (Id::Job(name.clone()), Vec::new());
     if !can_run(world, new, demands) {
         let filter = Filter::new(Needs::job(new, demands), &world.state.fleet(), []);
         let message = format!(

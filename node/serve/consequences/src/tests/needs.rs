@@ -132,24 +132,6 @@ fn a_missing_secret_is_reported_for_new_users_and_for_rollbacks() {
 }
 
 #[test]
-fn a_file_enables_a_disabled_job_only_with_a_warning() {
-    let job = |disabled: bool| {
-        format!("[job.a]\ncommand = 'x'\nschedule = '0 3 * * *'\ndisabled = {disabled}")
-    };
-    let mut cluster = Cluster::new(&["a"]);
-    cluster.apply(&job(true));
-    assert!(cluster.plan(&job(false)).is_empty());
-    let mut switched = file(&job(false));
-    switched
-        .jobs
-        .values_mut()
-        .flatten()
-        .for_each(|it| it.0.switch = job::Switch::Off);
-    cluster.commit(switched);
-    assert_eq!(cluster.plan(&job(false)), ["Warning JobEnabled a"]);
-}
-
-#[test]
 fn a_drain_stops_a_database_with_its_clients_and_jobs_unless_it_moves_the_volume() {
     let mut cluster = Cluster::new(&["a", "b"]);
     let job = "[job.dump]\ncommand = 'x'\nvolumes = [{ path = 'd', source = '/data' }]";

@@ -2,3 +2,4 @@
 
 pub(super) mod level1;
 pub(super) mod level2;
+mod level5;

@@ -237,3 +237,24 @@ fn level_1_stores_a_cron_expression_that_the_first_release_reads() {
     world.set("job", spec(cron("0 9 * * sat-sun"))).unwrap();
     assert_eq!(world.row("job").spec.trigger, cron("0 9 * * 6,0"));
 }
+
+#[test]
+fn the_upgrade_changes_only_the_default_delivery_of_native_jobs() {
+    let mut world = World::new();
+    let all = [
+        ("native", r#"{"workload":{"job":{"command":"x"}}}"#),
+        ("explicit", r#"{"workload":{"job":{"delivery":"once"}}}"#),
+        ("chronos", r#"{"command":"x"}"#),
+    ];
+    for (job, definition) in all {
+        let mut spec = spec(every(10, None));
+        spec.definition = definition.into();
+        world.set(job, spec).unwrap();
+    }
+    let feature = shoal_api::Feature::AgentProbes;
+    (world.jobs).adopt_default_delivery(feature.last_level_without(), feature.level());
+    assert_eq!(
+        all.map(|(job, _)| world.row(job).spec.delivery),
+        [Delivery::AtMostOnce, Delivery::Once, Delivery::Once]
+    );
+}

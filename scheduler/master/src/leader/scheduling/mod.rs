@@ -10,6 +10,7 @@
 //! the current ledger. A round is *contested* when other work waits for it. It then ends early, and the next one is short.
 
 pub(crate) mod allocation;
+mod probes;
 mod unanswered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,9 +18,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use shoal_api::call::{Filters, Launch};
+use shoal_api::job::{Delivery, JobRunId};
 use shoal_api::limits::TASKS_PER_ACCEPT;
 use shoal_api::offer::Offer;
-use shoal_api::{AgentId, AgentInfo, FrameworkId, Instant, OfferId, Origin};
+use shoal_api::{AgentId, AgentInfo, Feature, FrameworkId, Instant, OfferId, Origin};
 use shoal_builtin::limits::PLACEMENTS_PER_PLAN;
 use shoal_builtin::services::{self, Backlog, Claim, Moment, Planner};
 use shoal_builtin::{Fleet as _, Placement, Plan};
@@ -27,6 +29,7 @@ use shoal_offers::allocator::NewOffer;
 use shoal_offers::{Effect, OffersCommand, RescindCause};
 
 use self::allocation::Allocation;
+use self::probes::{OFFER_AGAIN, Probes, Standing};
 use self::unanswered::Unanswered;
 use super::jobs::JobDispatcher;
 use crate::ledger::built_in::placed::{Accept, PLACED_MODULE, Placed};
@@ -51,6 +54,7 @@ use crate::replication::proposals::Decision;
 pub(crate) struct Scheduler {
     pub(crate) allocation: Allocation,
     unanswered: Unanswered,
+    pub(crate) probes: Probes,
 
     /// Offers that wait for the next round.
     held: Vec<NewOffer>,
@@ -179,6 +183,7 @@ impl Scheduler {
             level: replica.state.level(),
             ..Moment::new(time, replica.wall)
         };
+        self.is_due |= self.probes.poll(replica.now);
         if self.is_due && !self.is_active() {
             self.is_due = false;
             self.is_replicated = level2::replicates_built_in_offers(replica.state.level());
@@ -190,12 +195,7 @@ impl Scheduler {
                 self.accept(replica, placements);
             }
             self.plan_services(replica, now);
-            let offers = self.take_offers(replica, &jobs_framework());
-            if !offers.is_empty() {
-                let plan = jobs.plan_jobs(replica, &offers);
-                let placements = self.decline_rest(replica, offers, plan);
-                self.accept(replica, placements);
-            }
+            self.place_jobs(replica, jobs);
             for call in answer_pins(replica) {
                 self.decide_placement(replica, call);
             }
@@ -204,6 +204,42 @@ impl Scheduler {
         while let Some(slice) = self.next_slice(replica, now) {
             self.accept(replica, slice);
         }
+    }
+
+    /// Places the waiting runs of jobs. The offer of an agent that has yet to answer its probe stays held.
+    fn place_jobs(&mut self, replica: &mut Replica, jobs: &JobDispatcher) {
+        let mut offers = self.take_offers(replica, &jobs_framework());
+        let standing = |offer: &Offer| self.probes.standing(offer.agent);
+        // Runs take the first fit, so this order keeps them with the agents that were probed for them.
+        offers.sort_by_key(standing);
+        let mut waiting =
+            offers.split_off(offers.partition_point(|it| standing(it) != Standing::Silent));
+        if !offers.is_empty() {
+            let mut plan = jobs.plan_jobs(replica, &offers);
+            let answered = offers
+                .iter()
+                .filter(|it| standing(it) == Standing::Answered);
+            let answered = BTreeSet::from_iter(answered.map(|it| it.id));
+            let unconfirmed = plan.placements.extract_if(.., |it| {
+                !answered.contains(&it.offer) && needs_probe(&replica.state, it)
+            });
+            let unconfirmed = BTreeSet::from_iter(unconfirmed.map(|it| it.offer));
+            waiting.extend(offers.extract_if(.., |it| unconfirmed.contains(&it.id)));
+            if !unconfirmed.is_empty() {
+                // The default filter would hide these agents for 5 s from a run whose probe fails.
+                let used = BTreeSet::from_iter(plan.placements.iter().map(|it| it.offer));
+                let unused = Vec::from_iter(offers.extract_if(.., |it| !used.contains(&it.id)));
+                self.allocation.decline(&unused, OFFER_AGAIN, replica.now);
+            }
+            let placements = self.decline_rest(replica, offers, plan);
+            self.accept(replica, placements);
+        }
+        let held = BTreeSet::from_iter(waiting.iter().map(|it| it.agent));
+        self.probes.retain(&held);
+        for agent in held {
+            self.probes.ask(agent, replica.now);
+        }
+        self.held.extend(waiting.iter().map(without_id));
     }
 
     /// The offers that a framework may plan with.
@@ -408,6 +444,13 @@ impl Scheduler {
             None => self.allocation.release(agents),
         }
     }
+}
+
+/// Whether a placement has a run that can never move to another agent.
+fn needs_probe(state: &State, placement: &Placement<JobRunId>) -> bool {
+    let mut jobs = (placement.claims.iter()).filter_map(|run| state.jobs.numbered(run.job));
+    state.level().supports(Feature::AgentProbes)
+        && jobs.any(|(_, row)| row.spec.delivery == Delivery::AtMostOnce)
 }
 
 /// The framework of pins is not among them: it numbers its tasks by the ids of committed offers.

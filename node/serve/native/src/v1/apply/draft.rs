@@ -186,11 +186,14 @@ impl Planner {
         self.view.state.stage(steps, self.now)
     }
 
-    fn add_job(&self, job: Job, draft: &mut Draft) -> Result<(), Refusal> {
+    fn add_job(&self, mut job: Job, draft: &mut Draft) -> Result<(), Refusal> {
         let (jobs, name) = (&self.view.state.jobs, job.name.to_string());
         changes::may_write_job(&self.api.policy, &self.caller, &self.view.state, &job)
             .map_err(about("job", &name))?;
         let old = jobs.job(&job.name);
+        if let Some(old) = old {
+            store::keep_disabled(old, &mut job.spec);
+        }
         let outcome = Outcome::of(old.map(|old| is_same_job(&old.spec, &job.spec)));
         if outcome != Outcome::Unchanged {
             let write = job.clone().into_write(WriteMode::Apply, self.now.wall);

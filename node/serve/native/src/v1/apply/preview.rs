@@ -48,13 +48,17 @@ impl Planner {
             draft.services.push(change);
         }
         for (name, job) in &request.job {
-            let job = store::job(name, job, level, self.now.wall).map_err(invalid("job", name))?;
+            let mut job =
+                store::job(name, job, level, self.now.wall).map_err(invalid("job", name))?;
             self.caller
                 .check_prefix(action, |it| it.covers_name(name))?;
             let old = state
                 .jobs
                 .job(&job.name)
                 .filter(|row| sees(&sight, &job.name, row));
+            if let Some(old) = old {
+                store::keep_disabled(old, &mut job.spec);
+            }
             let outcome = Outcome::of(old.map(|old| export::is_same_job(&old.spec, &job.spec)));
             draft.outcomes.jobs.insert(name.clone(), outcome);
             draft.jobs.push(job.into());
