@@ -66,7 +66,7 @@ pub use workload::network::private_network;
 pub use workload::service::{dependencies, pod, policy, reservation, scaling, supervision};
 pub use workload::site::{overrides, site_volumes};
 pub use workload::task::{check, executor, lifecycle, secret, usage};
-pub use workload::volume::{host_paths, named, nfs, trash};
+pub use workload::volume::{host_paths, named, nfs, seed, trash};
 pub use workload::{container, extension, job, lane, network, run, service, site, task};
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};

@@ -62,6 +62,8 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("volumes.files_owner", Feature::DockerRules),
     ("volumes.nfs", Feature::Nfs),
     ("volumes.nfs_options", Feature::Nfs),
+    ("volumes.on_write", Feature::SeededVolumes),
+    ("volumes.subpath", Feature::SeededVolumes),
     ("wait_for_start", Feature::DependencyOrder),
 ];
 

@@ -442,6 +442,7 @@ pub(super) fn said_by_agent(message: AgentMessage) {
         AgentMessage::Pong
         | AgentMessage::Stale { .. }
         | AgentMessage::VolumeTrashed(_)
+        | AgentMessage::VolumeWritten(_)
         | AgentMessage::Override(_)
         | AgentMessage::SitePlanHeld(_)
         | AgentMessage::Generations(_)

@@ -381,6 +381,7 @@ impl Cluster {
             | AgentMessage::Room { .. }
             | AgentMessage::Lends { .. }
             | AgentMessage::VolumeTrashed(_)
+            | AgentMessage::VolumeWritten(_)
             | AgentMessage::Override(_)
             | AgentMessage::SitePlanHeld(_)
             | AgentMessage::Generations(_)

@@ -252,3 +252,7 @@ pub const POD_PID_WAIT: Duration = Duration::from_secs(600);
 pub const POD_PID_POLL: Duration = Duration::from_millis(100);
 /// Volumes that an agent remembers after they went to its trash. More: it forgets the oldest.
 pub const VOLUME_TOMBSTONES: usize = 10_000;
+/// The time between two reports of a written provisional copy. A master ignores those that it has committed.
+pub const WRITE_REPORT: Duration = Duration::from_secs(5);
+/// How long an unwritten provisional copy outlasts a sweep that does not know its container, which may be starting.
+pub const PROVISIONAL_GRACE: Duration = Duration::from_secs(60);

@@ -54,3 +54,7 @@ pub const DATABASE_HEADERS: usize = 64;
 pub const DATABASE_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The longest pause between two scans of a volume for database files.
 pub const DATABASE_PAUSE_MAX: Duration = Duration::from_secs(600);
+/// Entries of a provisional copy that are compared with its seed: twice the files of a definition. More: it counts as written.
+pub const SEED_ENTRIES: usize = 2_000;
+/// Bytes of a provisional copy that are compared with its seed: twice those of a definition. More: it counts as written.
+pub const SEED_BYTES: u64 = 2 * 1024 * 1024;

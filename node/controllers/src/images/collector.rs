@@ -39,8 +39,14 @@ impl Collector {
         for key in self.bundles.expired(now).flatten() {
             writes.delete::<ImageRecord>(key);
         }
+        let seeds = state
+            .services
+            .services()
+            .flat_map(|(_, row)| row.spec.seeds());
+        let seeded = BTreeSet::from_iter(seeds.map(|it| &*it.mount.name));
         for (name, mut record) in state.records.list::<Baseline>() {
-            let is_orphan = state.services.volumes.named.get(name).is_none();
+            let is_orphan =
+                state.services.volumes.named.get(name).is_none() && !seeded.contains(name);
             let since = is_orphan.then(|| record.orphaned.unwrap_or(calendar));
             if std::mem::replace(&mut record.orphaned, since) != since
                 && writes.encoded_len() < BASELINE_COMMIT_BYTES

@@ -36,3 +36,9 @@ pub struct Found {
     /// In the order of the request.
     pub files: Vec<Fingerprint>,
 }
+
+impl Found {
+    /// The generation of a volume that started with the files of a definition, and has received no edits. A rollback can have
+    /// made those the files of any recorded generation.
+    pub const SEEDED: u64 = u64::MAX;
+}

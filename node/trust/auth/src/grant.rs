@@ -299,6 +299,30 @@ mod tests {
     }
 
     #[test]
+    fn a_seeded_volume_must_be_below_the_prefix() {
+        let deployer = caller(&record("deployer", Some("/shop")));
+        for (name, expected) in [("/shop/data", true), ("/bank/data", false)] {
+            let seed = shoal_api::seed::Seed {
+                mount: shoal_api::named::NamedMount {
+                    name: name.into(),
+                    at: "/data".into(),
+                    read_only: false,
+                    no_copy: false,
+                    created: 0,
+                },
+                files: "files-0".into(),
+                is_provisional: false,
+            };
+            let settings = vec![shoal_api::container::Setting::Seed(seed)];
+            let workload = Workload {
+                demands: &[Demand::Container(settings)],
+                ..Workload::default()
+            };
+            assert_eq!(deployer.may_run(&workload).is_ok(), expected, "{name}");
+        }
+    }
+
+    #[test]
     fn secrets_follow_the_role_and_the_prefix() {
         let viewer = caller(&record("viewer", Some("/shop")));
         assert!(viewer.may_use_secret(SecretUse::List, "/shop/db").is_ok());

@@ -135,7 +135,12 @@ impl Caller {
             return Ok(());
         }
         self.may_have(workload.privilege())?;
-        for mount in shoal_api::named::mounts(workload.demands) {
+        // The ledger mounts a seeded volume that exists.
+        let seeded = shoal_api::seed::seeds(workload.demands).map(|it| &it.mount);
+        for mount in shoal_api::named::mounts(workload.demands)
+            .iter()
+            .chain(seeded)
+        {
             let action = format_args!("use the volume {}", mount.name);
             self.check_prefix(action, |prefix| prefix.covers(&mount.name))?;
         }

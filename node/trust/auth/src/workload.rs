@@ -200,6 +200,7 @@ fn of_settings(settings: &Settings<'_>) -> Option<String> {
         files: _,
         file_owners: _,
         bundles: _,
+        subpaths: _,
         image_environment: _,
         image_user: _,
         docker_rules: _,

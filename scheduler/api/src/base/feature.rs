@@ -201,6 +201,8 @@ pub enum Feature {
     AgentProbes,
     /// A local override covers the releases that were applied before masters recorded it.
     RecordedOverrides,
+    /// Subpaths of named volumes, and volumes that start with the files of their definition.
+    SeededVolumes,
 }
 
 impl Feature {

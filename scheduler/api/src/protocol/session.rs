@@ -96,6 +96,9 @@ pub enum AgentMessage {
     Generations(Bytes),
     /// Asks for the leases of tasks that have [`crate::supervision::Rule::Lease`].
     RenewLeases(LeaseRenewal),
+    /// A task has written to this [provisional copy](crate::seed). Repeated until a launch mounts it as the volume, or it has
+    /// moved to the trash.
+    VolumeWritten(Box<OwnedVolume>),
 }
 
 /// The request for leases, and its answer.
@@ -141,6 +144,7 @@ impl AgentMessage {
             AgentMessage::SitePlanHeld(_) => Feature::Feed.protocol(),
             AgentMessage::Generations(_) => Feature::VolumeGenerations.protocol(),
             AgentMessage::RenewLeases(_) => Feature::MasterLeases.protocol(),
+            AgentMessage::VolumeWritten(_) => Feature::SeededVolumes.protocol(),
         }
     }
 }

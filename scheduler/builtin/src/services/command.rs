@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shoal_api::check::Findings;
 use shoal_api::network::Joined;
 use shoal_api::service::DeploymentId;
-use shoal_api::trash::VolumeKey;
+use shoal_api::trash::{OwnedVolume, VolumeKey};
 use shoal_api::{AgentId, InstanceId, Reason, ServiceId, ServiceSpec, Slot, TaskState, Timestamp};
 
 use super::{
@@ -82,6 +82,8 @@ pub enum ServicesCommand {
     AdoptGenerations(shoal_ledger::Proto<shoal_api::site_volumes::GenerationReport>),
     /// Records or ends a mass outage, or replaces instances during one.
     Outage(super::OutageCommand),
+    /// A task has written to its provisional copy of a seeded volume.
+    VolumeWritten { agent: AgentId, volume: OwnedVolume },
 }
 
 /// A requested change to one service.

@@ -277,6 +277,7 @@ impl Services {
             ServicesCommand::VolumeTrashed { agent, volume } => {
                 self.volumes.trash.confirm(agent, volume)
             }
+            ServicesCommand::VolumeWritten { .. } => {} // It needs the tasks, so the master applies it.
             ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
             ServicesCommand::RemoveVolume(name) => self.volumes.remove_named(&name)?,
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,

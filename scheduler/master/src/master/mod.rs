@@ -34,7 +34,7 @@ use crate::sessions::connections::Phase;
 use crate::sessions::files::{FileReads, Requester};
 use crate::sessions::site_plans::SentPlans;
 use crate::sessions::site_reports::{generations_reported, override_reported};
-use crate::sessions::trash::volume_trashed;
+use crate::sessions::trash::{volume_trashed, volume_written};
 use crate::sessions::{SessionManager, knows_room, submit_close};
 use crate::stats::Stats;
 
@@ -503,6 +503,7 @@ impl Master {
                 self.after_read(AfterRead::Leases(conn, (agent, epoch), wanted))
             }
             AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),
+            AgentMessage::VolumeWritten(volume) => volume_written(replica, agent, *volume),
             AgentMessage::VolumeTrashed(volume) => volume_trashed(replica, agent, volume),
             // The agent repeats this report with every pong.
             AgentMessage::Room(room) if knows_room(&replica.state, agent, room) => {}

@@ -106,6 +106,7 @@ fn is_reply(message: &AgentMessage) -> bool {
         | AgentMessage::Generations(_)
         | AgentMessage::RenewLeases(_)
         | AgentMessage::VolumeTrashed(_)
+        | AgentMessage::VolumeWritten(_)
         | AgentMessage::Room(_)
         | AgentMessage::Lends { .. } => false,
     }

@@ -77,3 +77,11 @@ pub(crate) fn volume_trashed(replica: &mut Replica, agent: AgentId, volume: Volu
         replica.submit_repeated(LedgerCommand::Services(command));
     }
 }
+
+/// Commits the report of a written provisional copy, which its agent repeats.
+pub(crate) fn volume_written(replica: &mut Replica, agent: AgentId, volume: OwnedVolume) {
+    if replica.state.is_undecided(agent, &volume) {
+        let command = ServicesCommand::VolumeWritten { agent, volume };
+        replica.submit_repeated(LedgerCommand::Services(command));
+    }
+}

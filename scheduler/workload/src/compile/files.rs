@@ -3,6 +3,7 @@
 
 use shoal_api::container::{InlineFile, Setting};
 use shoal_api::image::BundleMount;
+use shoal_api::seed::Seed;
 
 use super::key::Key;
 use super::volumes::{components, mount_point};
@@ -23,14 +24,15 @@ pub(super) fn settings(root: &Key, own: &Container) -> Vec<Setting> {
     let mut all = Vec::new();
     for (index, volume) in own.volumes.iter().enumerate().filter(|it| has_files(it.1)) {
         let key = root.at("volumes").item(index);
-        let others = [&volume.host, &volume.secret, &volume.source, &volume.name];
+        let others = [&volume.host, &volume.secret, &volume.name];
         let is_mixed = others.iter().any(|it| it.is_some())
             || volume.size.is_some()
+            || volume.bundle.is_some() && volume.source.is_some()
             || volume.file.iter().count()
                 + volume.bundle.iter().count()
                 + volume.files.len().min(1)
                 > 1;
-        let why = "set only one of `file`, `files`, `bundle`, `source`, `size`, `host`, `secret` and `name`";
+        let why = "set only one of `file`, `files`, `bundle`, `size`, `host`, `secret` and `name`, and no `source` with `bundle`";
         key.refuse_if(is_mixed, "", why);
         all.extend(
             volume
@@ -65,7 +67,49 @@ pub(super) fn settings(root: &Key, own: &Container) -> Vec<Setting> {
         let key = root.at("volumes").item(index);
         all.extend(owners(&key, &source(index), volume));
         all.extend(bundle(&key, own, volume));
+        all.extend(of_named(&key, own, volume, source(index)));
     }
+    all
+}
+
+/// The subpath and the seed of a named volume. `files` is the path of its inline files.
+fn of_named(key: &Key, own: &Container, volume: &Volume, files: String) -> Vec<Setting> {
+    let is_seeded = volume.source.is_some() && has_files(volume);
+    let why = "needs `source`, and `file` or `files`";
+    key.refuse_if(volume.on_write && !is_seeded, "on_write", why);
+    if !is_seeded && volume.subpath.is_none() {
+        return Vec::new();
+    }
+    let name = if is_seeded { "source" } else { "subpath" };
+    let why = "needs `image` and an absolute `path`, to start with files or to have a `subpath`";
+    key.refuse_if(
+        own.image.is_none() || !volume.path.starts_with('/'),
+        name,
+        why,
+    );
+    let (Some(source), Ok(at)) = (&volume.source, mount_point(&volume.path)) else {
+        key.refuse_if(volume.source.is_none(), "subpath", "needs `source`");
+        return Vec::new();
+    };
+    let mut all = Vec::new();
+    if let Some(path) = &volume.subpath {
+        let inside = components(path).filter(|it| !it.is_empty() && !path.starts_with('/'));
+        let inside = key.accept(
+            "subpath",
+            inside.ok_or("must be a relative path without `..`"),
+        );
+        all.extend(inside.map(|it| Setting::Subpath(at.as_str().into(), it.into())));
+    } else {
+        let why = "with `source` it needs `subpath`, which names the file in the volume";
+        key.refuse_if(volume.file.is_some(), "file", why);
+    }
+    all.extend(is_seeded.then(|| {
+        Setting::Seed(Seed {
+            mount: super::named::mount(key, volume, source, at.into()),
+            files: files.into(),
+            is_provisional: false,
+        })
+    }));
     all
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use shoal_api::named::{NamedMount, mounts, mounts_mut};
+use shoal_api::seed::{seeds, seeds_mut};
 use shoal_api::service::ServiceKind;
 use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
@@ -33,6 +34,12 @@ pub(super) fn of_service(root: &Key, id: &ServiceId, site: Option<&str>, spec: &
         "volumes",
         why,
     );
+    let is_waiting = |name: &str| spec.named_volumes().all(|it| &*it.name != name);
+    root.refuse_if(
+        (is_system || site.is_some()) && spec.seeds().any(|it| is_waiting(&it.mount.name)),
+        "volumes",
+        "`on_write` cannot be combined with `site` or `instances = \"all\"`",
+    );
     // `sites` deploys `/shop/db` as `/shop/db/SITE`, and its volume `data` as `/shop/data/SITE`.
     let (path, suffix) = split_site(id, site);
     let scope = (path.rsplit_once('/').unwrap_or_default().0, suffix);
@@ -47,6 +54,7 @@ pub(super) fn of_job(root: &Key, name: &str, job: &Job, demands: &mut [Demand]) 
     let is_local = job.site.is_some() || job.delivery == Some(Delivery::Local);
     let why = "a named volume is on one agent, so a local or site job cannot use it; remove `delivery` and `site`";
     root.refuse_if(is_local && !mounts(demands).is_empty(), "volumes", why);
+    refuse_on_write(root, demands);
     // An underscore can stand for a slash. A wrong guess would give a backup job an empty volume.
     if let Some((group, _)) = name.split_once('_')
         && let Some(short) = mounts(demands).iter().find(|it| !it.name.contains('/'))
@@ -64,6 +72,7 @@ pub(super) fn of_job(root: &Key, name: &str, job: &Job, demands: &mut [Demand]) 
 pub(super) fn of_lane(root: &Key, demands: &[Demand]) {
     let why = "a named volume is on one agent, so a lane cannot use it; use a job";
     root.refuse_if(!mounts(demands).is_empty(), "volumes", why);
+    refuse_on_write(root, demands);
     let why = "a lane cannot use an NFS volume; use a job";
     root.refuse_if(
         shoal_api::nfs::mounts(demands).next().is_some(),
@@ -72,14 +81,26 @@ pub(super) fn of_lane(root: &Key, demands: &[Demand]) {
     );
 }
 
+fn refuse_on_write(root: &Key, demands: &[Demand]) {
+    let is_waiting = |at: &str| mounts(demands).iter().all(|it| &*it.at != at);
+    let why = "only a service can have `on_write`";
+    root.refuse_if(
+        seeds(demands).any(|it| is_waiting(&it.mount.at)),
+        "volumes",
+        why,
+    );
+}
+
 /// `scope` is what precedes and follows a name without a slash.
 fn qualify(root: &Key, scope: (&str, &str), demands: &mut [Demand]) {
-    for NamedMount { name, .. } in mounts_mut(demands) {
+    let complete = |NamedMount { name, .. }: &mut NamedMount| {
         let (group, site) = if name.contains('/') { ("", "") } else { scope };
         *name = format!("{group}/{}{site}", name.trim_start_matches('/')).into();
         let why = format!("the full name of a volume is longer than {VOLUME_NAME_BYTES} bytes");
         root.refuse_if(name.len() > VOLUME_NAME_BYTES, "volumes", &why);
-    }
+    };
+    mounts_mut(demands).iter_mut().for_each(complete);
+    seeds_mut(demands).for_each(|it| complete(&mut it.mount));
 }
 
 /// Whether a definition could mount a volume with this full name.

@@ -345,7 +345,7 @@ fn the_files_of_a_volume_are_decoded_bounded_and_stay_inside_it() {
             "below another",
         ),
         ("file.base64 = '!'", "Base64"),
-        ("file.content = '', source = 'a'", "only one of"),
+        ("file.content = '', host = '/a'", "only one of"),
         (&large, "at most"),
     ] {
         assert!(
@@ -353,4 +353,35 @@ fn the_files_of_a_volume_are_decoded_bounded_and_stay_inside_it() {
             "{why}"
         );
     }
+}
+
+#[test]
+fn a_volume_that_waits_for_a_write_pins_nothing_until_it_exists() {
+    let text = |more: &str| {
+        format!(
+            "image = 'a'\nvolumes = [{{ path = '/a.conf', source = 'conf', file.content = 'x', {more} }}]"
+        )
+    };
+    let mut spec = of_service(&text("subpath = './a', on_write = true")).unwrap();
+    assert_eq!(Settings::among(&spec.demands).subpath("/a.conf"), Some("a"));
+    assert!(!spec.has_volumes() && spec.may_mount("/conf") && spec.upgrade.surplus > 0);
+    let before = spec.clone();
+    spec.mount_seeds(|_| false);
+    assert_eq!(spec, before);
+    for _ in 0..2 {
+        spec.mount_seeds(|it| it == "/conf");
+        assert_eq!(
+            (spec.named_volumes().count(), spec.config),
+            (1, before.config)
+        );
+    }
+    let eager = of_service(&text("subpath = 'a'")).unwrap();
+    assert!(spec.named_volumes().eq(eager.named_volumes()));
+    assert_eq!(spec.unreachable, eager.unreachable);
+    for bad in ["on_write = true", "subpath = '../a'", "subpath = '/a'"] {
+        assert!(of_service(&text(bad)).is_err(), "{bad}");
+    }
+    let lazy = text("subpath = 'a', on_write = true");
+    assert!(of_service(&format!("instances = 'all'\n{lazy}")).is_err());
+    assert!(of_job(&lazy).is_err());
 }

@@ -56,7 +56,7 @@ pub(super) fn mounts(
             secrets.push(secret(&key.at("secret"), name, SecretPlace::File(at)));
             continue;
         } else if let Some(source) = &volume.source {
-            named.push(super::named::mount(&key, volume, source, at));
+            named.extend((!volume.on_write).then(|| super::named::mount(&key, volume, source, at)));
             continue;
         } else if let Some(host) = &volume.host {
             host_path(&key, host)

@@ -56,7 +56,7 @@ impl Service {
     pub fn is_persistent(&self) -> bool {
         let of_sidecars = self.sidecars.values().flat_map(|one| &one.volumes);
         let mut volumes = self.volumes.iter().chain(of_sidecars);
-        volumes.any(|volume| volume.size.is_some() || volume.source.is_some())
+        volumes.any(|volume| volume.size.is_some() || volume.source.is_some() && !volume.on_write)
     }
 
     /// Whether any of its containers can write to an NFS volume.

@@ -214,6 +214,11 @@ table! {
         /// Mounts this named volume, which outlives the services and jobs that share it. A name without a slash is in
         /// the service's group: `"data"` in `shop/db` means `"shop/data"`.
         pub source: Option<String>,
+        /// Mounts only this relative path of the named volume. A missing one is created as a directory.
+        pub subpath: Option<String>,
+        /// Whether the named volume is created only when a task changes its `file` or `files`. Until then each task gets its
+        /// own copy, and the service can move. Only for a service without `site` and `instances = "all"`. Default: false.
+        pub on_write: bool,
         /// Whether an empty named volume stays empty, instead of getting the image's files at `path`. Default: false.
         pub no_copy: bool,
         /// Whether the named volume belongs to one container. The service then cannot have several instances. Default: false.
@@ -231,10 +236,10 @@ table! {
         pub nfs_options: Vec<String>,
         /// Mounts this secret as a file.
         pub secret: Option<String>,
-        /// Mounts this file. Each task gets its own copy.
+        /// Mounts this file. Each task gets its own copy. With `source` and `subpath`, a new volume starts with it.
         pub file: Option<File>,
         /// Mounts a directory with these files, by relative path. Each task gets its own copy. A container has at
-        /// most 1,000 such files, of 1 MiB in all.
+        /// most 1,000 such files, of 1 MiB in all. With `source`, a new volume starts with them.
         pub files: BTreeMap<String, File>,
         /// The owner of `files` and their directories, as `UID:GID`. Default: the task's user.
         pub files_owner: Option<String>,

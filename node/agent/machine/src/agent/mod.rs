@@ -241,6 +241,7 @@ impl Agent {
             } => self.session.file_read(io, connection, request, piece),
             // Without a session, the next one repeats the request.
             Input::VolumeTrashed(key) => self.session.send(io, AgentMessage::VolumeTrashed(key)),
+            Input::VolumeWritten(it) => self.session.send(io, AgentMessage::VolumeWritten(it)),
             Input::Lane(_) if self.stopping => {}
             Input::Lane(input) => self.lanes.step(now, input),
             Input::Manual(request) => self.manual(request),

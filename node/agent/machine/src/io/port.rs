@@ -150,6 +150,8 @@ pub enum Input {
     },
     /// The answer to [`Output::TrashVolume`], once the move is on disk.
     VolumeTrashed(VolumeKey),
+    /// A task has written to a provisional copy. Precedes the keeper's report of its exit, and is repeated.
+    VolumeWritten(Box<OwnedVolume>),
     /// An event on a stream from a placer of lane tasks.
     Lane(shoal_lanes::worker::Input),
     /// An operator's request at this agent.

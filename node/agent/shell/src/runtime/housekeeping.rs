@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use shoal_agent::Input;
+use shoal_api::trash::OwnedVolume;
 use shoal_api::{AgentInfo, Amount, ContainerId, size};
 use shoal_host::clock;
 use shoal_images::Images;
@@ -25,6 +26,7 @@ use super::output::log_handles::{Handles, LogHandles};
 use super::output::logs::Logs;
 use super::running::Running;
 use super::sandbox::layout::Sandboxes;
+use super::sandbox::provisional::ProvisionalCopies;
 use super::sandbox::{durability, quota};
 use super::trash::VolumeTrash;
 use crate::limits;
@@ -80,6 +82,7 @@ pub struct Housekeeper {
     sandboxes: Sandboxes,
     images: Arc<Images>,
     trash: VolumeTrash,
+    provisional: Arc<ProvisionalCopies>,
     events: mpsc::Sender<Input>,
     logs: Arc<Mutex<Logs>>,
     log_handles: Arc<LogHandles>,
@@ -120,6 +123,7 @@ impl Housekeeper {
             trash: (launcher.trash)
                 .get_or_init(|| VolumeTrash::new(&launcher.sandboxes, policy.trash_retention))
                 .clone(),
+            provisional: Arc::clone(&launcher.provisional),
             events: launcher.events.clone(),
             logs: Arc::new(Mutex::new(logs)),
             log_handles,
@@ -237,6 +241,7 @@ impl Housekeeper {
             logs.truncate(&own.sandboxes, clock::calendar(), &ended);
             logs.poll(&own.sandboxes, clock::calendar(), &running);
             drop(logs);
+            own.report_writes(own.provisional.due());
             own.adopt(&running);
             own.listen(&running);
             own.forward(&running, &ended);
@@ -269,6 +274,18 @@ impl Housekeeper {
         }
         let pause = started.elapsed() * limits::SCAN_PAUSE_FACTOR;
         *next = Instant::now() + pause.min(limits::SCAN_PAUSE_MAX);
+    }
+
+    fn report_writes(&self, copies: Vec<OwnedVolume>) {
+        for copy in copies {
+            self.report(Input::VolumeWritten(Box::new(copy)));
+        }
+    }
+
+    /// Reports all written provisional copies to a new session. An agent that has rebooted has not compared them yet.
+    pub fn report_all_writes(&self) {
+        let own = self.clone();
+        tokio::task::spawn_blocking(move || own.report_writes(own.provisional.written(None)));
     }
 
     fn report(&self, input: Input) {
@@ -304,6 +321,8 @@ impl Housekeeper {
         let own = self.clone();
         tokio::task::spawn_blocking(move || {
             let age = own.policy.age(used(&own.sandboxes.root));
+            own.provisional.sweep(&known);
+            own.report_writes(own.provisional.due());
             own.images.sweep(&known);
             own.images.collect_kept(age, Instant::now());
             let mut swept = lock(&own.swept);

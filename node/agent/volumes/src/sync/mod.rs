@@ -51,6 +51,18 @@ pub fn find(volume: &Path, paths: impl Read) -> io::Result<Found> {
     })
 }
 
+/// Marks a new volume as holding the files of a definition.
+///
+/// # Errors
+/// Disk IO failed.
+pub fn mark_seeded(volume: &Path) -> io::Result<()> {
+    let value = Found::SEEDED.to_be_bytes();
+    match rustix::fs::setxattr(volume, GENERATION, &value, XattrFlags::empty()) {
+        Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// Applies a stream durably, and then sets the volume's generation. Each file is replaced atomically, and one
 /// that already has its new contents is skipped.
 ///

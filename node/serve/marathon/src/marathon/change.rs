@@ -283,8 +283,7 @@ fn hidden_changes(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
         ("snapshots", before.snapshots != after.snapshots),
         (
             "volumes.source",
-            old.named_volumes()
-                .any(|it| new.named_volumes().all(|kept| kept.name != it.name)),
+            old.named_volumes().any(|it| !new.may_mount(&it.name)),
         ),
     ];
     let changed = Vec::from_iter(all.iter().filter(|it| it.1).map(|it| it.0));

@@ -114,6 +114,10 @@ pub enum Setting {
     NoExec(Arc<str>),
     /// An NFS volume. [`crate::nfs::mounts`] lists them.
     Nfs(crate::nfs::NfsMount),
+    /// The named volume at the first path shows only the file or the directory at the second one, which is relative.
+    Subpath(Arc<str>, Arc<str>),
+    /// The first contents of a named volume. [`crate::seed::seeds`] lists them.
+    Seed(crate::seed::Seed),
 }
 
 impl Setting {
@@ -153,6 +157,7 @@ impl Setting {
             | Setting::Platform(_) => Feature::DockerRules.level(),
             Setting::Bundle(_) => Feature::Bundles.level(),
             Setting::Nfs(_) => Feature::Nfs.level(),
+            Setting::Subpath(..) | Setting::Seed(_) => Feature::SeededVolumes.level(),
         }
     }
 }
@@ -273,6 +278,8 @@ pub struct Settings<'a> {
     pub files: Vec<&'a InlineFile>,
     /// See [`Setting::FileOwner`].
     pub file_owners: Vec<(&'a str, (u32, u32))>,
+    /// See [`Setting::Subpath`].
+    pub subpaths: Vec<(&'a str, &'a str)>,
     /// See [`Setting::Bundle`].
     pub bundles: Vec<&'a BundleMount>,
     /// See [`Setting::ImageEnvironment`].
@@ -338,6 +345,11 @@ impl<'a> Settings<'a> {
         found
     }
 
+    /// The part of the named volume at this path that the task sees, unless it sees all.
+    pub fn subpath(&self, at: &str) -> Option<&'a str> {
+        self.subpaths.iter().find(|it| it.0 == at).map(|it| it.1)
+    }
+
     fn add(&mut self, setting: &'a Setting) {
         match setting {
             Setting::WorkingDir(path) => self.working_dir = Some(path),
@@ -368,7 +380,8 @@ impl<'a> Settings<'a> {
             Setting::DnsOption(it) => self.dns_options.push(it),
             Setting::HiddenVariables(it) => self.hidden_variables = it,
             Setting::NoExec(path) => self.no_exec.push(path),
-            Setting::Nfs(_) => {}
+            Setting::Nfs(_) | Setting::Seed(_) => {}
+            Setting::Subpath(at, path) => self.subpaths.push((at, path)),
             Setting::OwnNames => self.own_names = true,
             Setting::PostStart(it) => self.post_start.push(it),
             Setting::KeptLayer(it) => self.kept_layer = Some(it),

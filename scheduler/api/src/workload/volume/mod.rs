@@ -3,4 +3,5 @@
 pub mod host_paths;
 pub mod named;
 pub mod nfs;
+pub mod seed;
 pub mod trash;

@@ -70,6 +70,7 @@ impl Services {
             scope,
         } = set;
         self.count(&mut changes);
+        self.mount_existing_seeds(&mut changes);
         self.check_change(&changes, &groups, now.level)?;
         self.definitions.check_site_sizes(&changes)?;
         check_exclusive(&changes)?;

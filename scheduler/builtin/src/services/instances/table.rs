@@ -237,7 +237,7 @@ impl Instances {
         self.set_migration(instance, false, None);
     }
 
-    pub(super) fn set_migration(
+    pub(crate) fn set_migration(
         &mut self,
         id: InstanceId,
         is_migrating: bool,

@@ -63,10 +63,11 @@ pub(super) fn complete(launch: &mut Launch, service: &ServiceId, definition: Def
     }
 }
 
-/// Twelve hexadecimal digits that survive a restart. With volumes they also survive an update, because programs such
-/// as RabbitMQ name their data after the host. Other services run two versions at once, which need two names.
+/// Twelve hexadecimal digits that survive a restart. With volumes, even ones that wait for a write, they also survive an
+/// update, because programs such as RabbitMQ name their data after the host.
+/// Other services run two versions at once, which need two names.
 fn default_hostname(service: &ServiceId, definition: Definition<'_>) -> Arc<str> {
-    let seed = if definition.spec.has_volumes() {
+    let seed = if definition.spec.has_volumes() || definition.spec.seeds().next().is_some() {
         0
     } else {
         definition.spec.config

@@ -78,7 +78,11 @@ pub(crate) fn gains(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Gain> {
             .find(|(name, it)| *name == sidecar && Settings::among(it).image_environment);
         let Some((_, before)) = before else { continue };
         let gained = mounts(demands).iter().filter(|mount| {
+            // A carry-over fills a whole volume, and a seed hides the layer's files from the start.
+            let is_whole = Settings::among(demands).subpath(&mount.at).is_none()
+                && shoal_api::seed::seeds(demands).all(|it| it.mount.at != mount.at);
             mount.at.starts_with('/')
+                && is_whole
                 && !mounts(before)
                     .iter()
                     .any(|it| it.at.starts_with('/') && is_within(&mount.at, &it.at))

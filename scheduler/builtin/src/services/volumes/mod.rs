@@ -10,6 +10,7 @@ pub(super) mod named;
 pub(super) mod reservations;
 pub(super) mod reserved;
 pub(super) mod resize;
+mod seeds;
 pub mod transfers;
 pub(super) mod trash;
 

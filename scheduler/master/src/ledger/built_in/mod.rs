@@ -148,6 +148,10 @@ impl Applier<'_> {
             self.presume_unreachable(instances);
             return Outcome::Deployed(Ok(None));
         }
+        if let ServicesCommand::VolumeWritten { agent, volume } = command {
+            self.keep_written_copy(agent, &volume);
+            return Outcome::Deployed(Ok(None));
+        }
         if let ServicesCommand::RemoveVolume(name) = command {
             return Outcome::Deployed(self.remove_named_volume(name));
         }

@@ -155,6 +155,7 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         ServicesCommand::Verified(_) => Feature::UpdateProbes.level(),
         ServicesCommand::AdoptGenerations(_) => Feature::VolumeGenerations.level(),
         ServicesCommand::Outage(_) => Feature::MassOutages.level(),
+        ServicesCommand::VolumeWritten { .. } => Feature::SeededVolumes.level(),
         ServicesCommand::VolumeTrashed { .. } => Feature::Trash.level(),
         ServicesCommand::SetDark(_) => Feature::Sites.level(),
     }

@@ -73,6 +73,7 @@ pub(crate) fn may_add_system_service(command: &ServicesCommand) -> bool {
         | ServicesCommand::Prefetched(_)
         | ServicesCommand::ChangeIndexes { .. }
         | ServicesCommand::VolumeTrashed { .. }
+        | ServicesCommand::VolumeWritten { .. }
         | ServicesCommand::Tick => false,
     }
 }

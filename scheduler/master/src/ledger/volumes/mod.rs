@@ -3,4 +3,5 @@
 mod homes;
 mod leases;
 pub(crate) mod named;
+mod seeds;
 pub mod transfers;

@@ -203,6 +203,7 @@ impl Applier<'_> {
                 return true;
             }
         };
+        specs.iter_mut().for_each(|it| self.state.mount_seeds(it));
         let users = specs.iter_mut().filter(|it| !it.named_volumes().is_empty());
         let mut all = users.flat_map(|spec| mounts_mut(&mut Arc::make_mut(spec).demands));
         all.all(|mount| {
@@ -217,7 +218,8 @@ impl Applier<'_> {
         let (named, mut has_new) = (&mut self.state.services.volumes.named, false);
         for row in tasks.iter().filter_map(|key| self.state.offers.task(key)) {
             let (agent, spec) = (row.assignment.agent, &row.assignment.spec);
-            for mount in spec.named_volumes() {
+            let mounts = spec.named_volumes().iter();
+            for mount in mounts.filter(|it| !spec.is_provisional(it)) {
                 let user = spec.user.as_deref().unwrap_or_default();
                 has_new |= named.bind(&mount.name, agent, mount.created, &[user]);
             }
@@ -260,7 +262,10 @@ impl Applier<'_> {
         for task in tasks.filter(|it| it.row.holds() && it.row.standing == Standing::Orphan) {
             let spec = &task.row.assignment.spec;
             // A standby's directory is empty unless a generation names it.
-            let mounts = spec.named_volumes().iter().filter(|_| !spec.is_standby());
+            let mounts = spec
+                .named_volumes()
+                .iter()
+                .filter(|it| !spec.is_standby() && !spec.is_provisional(it));
             for mount @ NamedMount { name, created, .. } in mounts {
                 let user = spec.user.as_deref().unwrap_or_default();
                 if !services.volumes.named.bind(name, agent, *created, &[user]) && is_newer {

@@ -1,9 +1,12 @@
 //! Named volumes, and updates of sized ones.
 
+use shoal_api::container::Setting;
 use shoal_api::named::NamedMount;
+use shoal_api::seed::Seed;
 use shoal_api::service::{Constraint, Field, Rule, Unreachable};
 use shoal_api::session::SessionRefusal;
 use shoal_api::task::Demand;
+use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::services::Cancel;
 use shoal_offers::AgentOrder;
@@ -247,4 +250,80 @@ fn reverting_the_first_volume_moves_it_to_the_trash() {
     });
     assert_eq!((world.serving().len(), disk(&world)), (1, (0, 0)));
     assert!(!world.services().volumes.trash.is_idle());
+}
+
+fn seeded(config: u64) -> ServiceSpec {
+    let seed = Setting::Seed(Seed {
+        mount: sharing(&["/x"], 0).named_volumes().next().unwrap().clone(),
+        files: "files-0".into(),
+        is_provisional: false,
+    });
+    ServiceSpec {
+        demands: vec![Demand::Container(vec![seed])],
+        ..web(1, config)
+    }
+}
+
+/// Reports a write to one of [`copies`].
+fn write(world: &mut World, created: u64) {
+    let mut tasks = world.agents.iter().flat_map(|it| it.tasks.values());
+    let task = tasks.find(|it| it.0.spec.named_volumes()[0].created == created);
+    let agent = task
+        .or(world.agents.iter().flat_map(|it| it.tasks.values()).next())
+        .unwrap()
+        .0
+        .agent;
+    let volume = OwnedVolume {
+        terms: shoal_api::named::terms("/x", created).into(),
+        owner: VolumeOwner {
+            service: "/x".to_owned(),
+            ..VolumeOwner::default()
+        },
+    };
+    world.command(ServicesCommand::VolumeWritten { agent, volume });
+}
+
+#[test]
+fn the_first_written_copy_becomes_the_volume_and_a_later_one_diverges() {
+    let mut world = World::new();
+    world.apply(seeded(1));
+    let first = copies(&world).pop_first().unwrap();
+    world.apply(seeded(2));
+    let (second, tasks) = (copies(&world), world.tasks());
+    assert!(!second.contains(&first) && world.services().volumes.named.get("/x").is_none());
+
+    let created = second.first().unwrap().2;
+    write(&mut world, created);
+    let binding = world.services().volumes.named.get("/x").unwrap();
+    assert_eq!((binding.created, world.tasks()), (created, tasks));
+    assert_refused(&mut world, remove(), "used by service /web");
+    for config in [3, 1] {
+        world.apply(seeded(config));
+        assert_eq!(copies(&world), second);
+    }
+
+    write(&mut world, first.2);
+    let late = shoal_api::named::terms("/x", first.2);
+    assert!(
+        world
+            .services()
+            .volumes
+            .trash
+            .is_diverged(binding.agent, &late)
+    );
+    assert_eq!(copies(&world), second);
+}
+
+#[test]
+fn a_replacement_with_an_unwritten_copy_yields_to_a_late_write() {
+    let mut world = World::new();
+    world.apply(seeded(1));
+    let first = copies(&world).pop_first().unwrap();
+    world.apply(seeded(2));
+    write(&mut world, first.2);
+    world.pass(5);
+    assert_eq!(
+        Vec::from_iter(copies(&world).into_iter().map(|it| it.2)),
+        [first.2]
+    );
 }

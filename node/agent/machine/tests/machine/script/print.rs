@@ -129,6 +129,7 @@ fn message(message: &AgentMessage) -> String {
         AgentMessage::RenewLeases(it) => format!("renew {} leases", it.tasks.len()),
         AgentMessage::SitePlanHeld(_) => "site plan held".to_owned(),
         AgentMessage::Override(_) => "override".to_owned(),
+        AgentMessage::VolumeWritten(volume) => format!("written {}", volume.owner.service),
         AgentMessage::VolumeTrashed(volume) => format!("trashed {volume:?}"),
         AgentMessage::Words(words) => {
             format!("words of {} {} bytes", words.executor, words.data.len())

@@ -35,6 +35,7 @@ use crate::runtime::keeper::{self, KeeperEpoch, Order};
 use crate::runtime::network::Place;
 use crate::runtime::sandbox::layout::{self, Sandboxes};
 use crate::runtime::sandbox::private::View;
+use crate::runtime::sandbox::provisional::ProvisionalCopies;
 use crate::runtime::sandbox::{durability, quota};
 use crate::runtime::trash;
 
@@ -46,6 +47,7 @@ pub struct Launcher {
     pub events: mpsc::Sender<Input>,
     pub context: AgentContext,
     limits: Arc<CgroupUpdates>,
+    pub(crate) provisional: Arc<ProvisionalCopies>,
     /// The housekeeper sets it.
     pub(crate) trash: Arc<OnceLock<trash::VolumeTrash>>,
 }
@@ -92,6 +94,7 @@ impl Launcher {
             events,
             context,
             limits: Arc::default(),
+            provisional: Arc::new(ProvisionalCopies::recover(data)),
             trash: Arc::default(),
         }
     }

@@ -241,6 +241,7 @@ impl Driver {
             KeeperEvent::Task(one) if !matches!(one.process, Process::Running { .. }) => {
                 let task = one.task.clone();
                 self.flush_logs(&task);
+                self.report_last_writes(&task);
                 if let Some(used) = update.used {
                     let task = task.clone();
                     self.step(Input::Used { task, used });
@@ -261,6 +262,19 @@ impl Driver {
             oversubscription::deprioritize(pid);
         }
         self.pids.insert(&self.agent, task, pid);
+    }
+
+    /// Reports the writes to a task's provisional copies before its exit, so that its replacement mounts them. The copies
+    /// are small, and only a task with seeds waits for the comparison.
+    fn report_last_writes(&mut self, task: &TaskKey) {
+        let found = self.agent.find_task(task);
+        let found = found.filter(|it| shoal_api::seed::seeds(&it.0.spec.demands).next().is_some());
+        let Some(container) = found.map(|it| it.1) else {
+            return;
+        };
+        for copy in self.launcher.provisional.written(Some(container)) {
+            self.step(Input::VolumeWritten(Box::new(copy)));
+        }
     }
 
     /// Schedules a last pass over the logs of an exited task.
@@ -467,6 +481,7 @@ impl Driver {
     fn session(&self, change: &SessionChange) {
         if let SessionChange::Opened { cluster, .. } = change {
             self.masters.set_cluster(*cluster);
+            self.housekeeper.report_all_writes();
         }
         log_session(change);
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use shoal_api::isolation::{Mount, Mounted};
+use shoal_api::named::NamedMount;
 use shoal_api::{Resources, TaskSpec};
 use shoal_keeper::protocol::{Fixture, Identity, Place};
 
@@ -96,16 +97,15 @@ impl Isolation {
                 });
             }
         }
-        for mount in named {
+        for mount in &named {
             let failed = |why| {
                 format!(
                     "cannot mount the volume {} at '{}': {why}",
                     mount.name, mount.at
                 )
             };
-            let target = target(spec, &mount.at, true, view, owner).map_err(failed)?;
-            let source = find(&Sandboxes::new(view.data).named(mount))
-                .map_err(|it| failed(it.to_string()))?;
+            let source = named_source(spec, mount, view, owner).map_err(failed)?;
+            let target = target(spec, &mount.at, source.is_folder, view, owner).map_err(failed)?;
             mounts.insert(&source.path, &target.path, mount.read_only)?;
         }
         Ok(mounts)
@@ -229,11 +229,42 @@ fn sandbox_source(
         }
         None => (view.sandbox.to_owned(), relative.as_path()),
     };
-    mount_point(&base, rest.parent().unwrap_or(rest), true, owner)?;
+    below(&base, rest, owner)
+}
+
+/// Resolves the part of a named volume that a mount shows. Symbolic links are refused.
+fn named_source(
+    spec: &TaskSpec,
+    mount: &NamedMount,
+    view: &View<'_>,
+    owner: Option<&Identity>,
+) -> Result<Found, String> {
+    let volume = find(&Sandboxes::new(view.data).named(mount)).map_err(|it| it.to_string())?;
+    let subpath = spec.settings().subpath(&mount.at).map(inside).transpose();
+    let subpath = subpath.map_err(|it| it.to_string())?.unwrap_or_default();
+    let found = below(&volume.path, &subpath, owner)?;
+    // The keeper cannot create the mount point of another volume in a read-only one. If this fails too, the keeper says why.
+    for inner in spec
+        .named_volumes()
+        .iter()
+        .filter(|_| mount.read_only && found.is_folder)
+    {
+        if let Ok(rest) = Path::new(&*inner.at).strip_prefix(&*mount.at)
+            && spec.settings().subpath(&inner.at).is_none()
+        {
+            let _best_effort = mount_point(&volume.path, &subpath.join(rest), true, owner);
+        }
+    }
+    Ok(found)
+}
+
+/// A file or a directory below `base`. A missing one is created as a directory. Symbolic links are refused.
+fn below(base: &Path, rest: &Path, owner: Option<&Identity>) -> Result<Found, String> {
+    mount_point(base, rest.parent().unwrap_or(rest), true, owner)?;
     let path: PathBuf = base.iter().chain(rest).collect();
     let is_folder = !fs::symlink_metadata(&path).is_ok_and(|found| found.is_file());
     if is_folder {
-        mount_point(&base, rest, true, owner)?;
+        mount_point(base, rest, true, owner)?;
     }
     Ok(Found { path, is_folder })
 }

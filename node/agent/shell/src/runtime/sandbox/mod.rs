@@ -6,6 +6,7 @@ pub mod files;
 pub mod layout;
 pub mod permissions;
 pub mod private;
+pub mod provisional;
 pub mod quota;
 mod set_id;
 pub mod tombstones;

@@ -264,7 +264,7 @@ impl Sandboxes {
 }
 
 /// None if the directory cannot be read.
-fn subdirectories(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
+pub(super) fn subdirectories(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.map(|it| it.path()).filter(|it| it.is_dir())
 }

@@ -278,9 +278,7 @@ fn drops_anonymous(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     };
     any(old, |it| it.anonymous_volumes)
         && any(new, |it| it.image_environment && !it.docker_rules)
-        && old
-            .named_volumes()
-            .any(|old| new.named_volumes().all(|it| it.name != old.name))
+        && old.named_volumes().any(|old| !new.may_mount(&old.name))
 }
 
 fn indexes(request: &Apply) -> Result<Option<Vec<(u32, u32)>>, Refusal> {

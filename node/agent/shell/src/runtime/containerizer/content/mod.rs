@@ -5,4 +5,5 @@ mod file_access;
 pub mod launch_secrets;
 mod named;
 mod secrets;
+mod seeds;
 mod templates;

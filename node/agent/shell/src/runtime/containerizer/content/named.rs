@@ -5,11 +5,13 @@
 
 use std::fs::{self, File, Permissions};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, RenameFlags, openat, renameat_with, statat};
 use rustix::io::Errno;
+use shoal_api::seed::seeds;
 use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
 use shoal_images::Root;
@@ -18,7 +20,8 @@ use shoal_keeper::protocol::Identity;
 use crate::runtime::containerizer::docker;
 use crate::runtime::containerizer::launcher::Launcher;
 use crate::runtime::sandbox::layout::Sandboxes;
-use crate::runtime::sandbox::volumes::is_mounted;
+use crate::runtime::sandbox::private::mount_point;
+use crate::runtime::sandbox::volumes::{inside, is_mounted};
 
 impl Launcher {
     /// Creates and fills the named volumes of a task.
@@ -55,10 +58,59 @@ impl Launcher {
                 }
                 (None, None) => Ok(()),
             };
-            provide(&self.sandboxes, &self.sandboxes.named(mount), first, copy)
+            let volume = self.sandboxes.named(mount);
+            if !spec.is_provisional(mount) {
+                self.provisional.confirm(&volume);
+            }
+            let seed = seeds(&spec.demands).find(|it| it.mount.at == mount.at);
+            let provided = match (seed, spec.settings().subpath(&mount.at)) {
+                (Some(seed), _) => (self.seed(spawn, mount, seed, owner))
+                    .and_then(|()| create(&self.sandboxes, &volume, owner).map(drop)),
+                (None, Some(path)) => provide_subpath(&self.sandboxes, &volume, path, first, copy),
+                (None, None) => provide(&self.sandboxes, &volume, first, copy),
+            };
+            provided
                 .map_err(|error| format!("cannot set up the volume {}: {error}", mount.name))?;
         }
         Ok(())
+    }
+}
+
+/// Creates a volume. If `path` is missing in it, that becomes a directory with what `copy` gives a new one.
+///
+/// Other tasks can write to the volume, so no link in it is followed.
+fn provide_subpath(
+    sandboxes: &Sandboxes,
+    volume: &Path,
+    path: &str,
+    ownership: Ownership<'_>,
+    copy: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<()> {
+    let (Ownership::Task(owner) | Ownership::Docker(owner)) = ownership;
+    let (_lock, path) = (create(sandboxes, volume, owner)?, inside(path)?);
+    let (above, name) = (
+        path.parent().unwrap_or(&path),
+        path.file_name().unwrap_or_default(),
+    );
+    mount_point(volume, above, true, owner).map_err(io::Error::other)?;
+    let mut parent = OwnedFd::from(File::open(volume)?);
+    for part in above {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        parent = openat(&parent, part, flags, Mode::empty())?;
+    }
+    if statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW).is_ok() {
+        return Ok(());
+    }
+    let partial = volume.with_extension("partial");
+    remove_tree(&partial)?;
+    fs::create_dir(&partial)?;
+    chown(&partial, owner.map(|it| it.uid), owner.map(|it| it.gid))?;
+    copy(&partial).inspect_err(|_| drop(remove_tree(&partial)))?;
+    shoal_disk::sync_tree(&partial)?;
+    match renameat_with(CWD, &partial, &parent, name, RenameFlags::NOREPLACE) {
+        Ok(()) => File::from(parent).sync_all(),
+        Err(Errno::EXIST) => remove_tree(&partial),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -165,6 +217,26 @@ mod tests {
             .collect();
         all.sort();
         all
+    }
+
+    #[test]
+    fn a_missing_subpath_is_filled_once_and_follows_no_link() {
+        let (data, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let sandboxes = Sandboxes::new(data.path());
+        let volume = sandboxes
+            .volume(&shoal_api::named::terms("/files", 7))
+            .unwrap();
+        let fill = |path: &str, name: &str| {
+            provide_subpath(&sandboxes, &volume, path, Ownership::Task(None), |to| {
+                fs::write(to.join(name), "")
+            })
+        };
+        fill("a/b", "first").unwrap();
+        fill("a/b", "second").unwrap();
+        assert_eq!(files(&volume.join("a/b")), ["first"]);
+        std::os::unix::fs::symlink(outside.path(), volume.join("link")).unwrap();
+        assert!(fill("link/c", "third").is_err());
+        assert!(files(outside.path()).is_empty());
     }
 
     #[test]

@@ -15,6 +15,7 @@ use shoal_api::TaskSpec;
 use shoal_api::container::InlineFile;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::lifecycle::Template;
+use shoal_api::seed::seeds;
 use shoal_builtin::extension::template::{Piece, parse};
 use shoal_builtin::services::INDEX_VARIABLE;
 use shoal_keeper::protocol::Identity;
@@ -150,12 +151,24 @@ fn store(
     Ok(mount)
 }
 
-/// Writes the files in the definition of a task. An owner that its user namespace lacks is replaced by the task's user.
+/// Writes the files in the definition of a task, except those of seeds.
 pub(super) fn write_inline(
     spec: &TaskSpec,
     isolation: &Isolation,
     sandbox: &Path,
     user: Option<&Identity>,
+) -> Result<(), String> {
+    let is_wanted = |path: &Path| seeds(&spec.demands).all(|it| !path.starts_with(&*it.files));
+    write_some(spec, isolation, sandbox, user, is_wanted)
+}
+
+/// Writes some files of a definition. An owner that the task's user namespace lacks is replaced by the task's user.
+pub(super) fn write_some(
+    spec: &TaskSpec,
+    isolation: &Isolation,
+    sandbox: &Path,
+    user: Option<&Identity>,
+    is_wanted: impl Fn(&Path) -> bool,
 ) -> Result<(), String> {
     let settings = spec.settings();
     let owner = |path: &Path| {
@@ -172,6 +185,9 @@ pub(super) fn write_inline(
     };
     for file in &settings.files {
         let path = Path::new(&*file.path);
+        if !is_wanted(path) {
+            continue;
+        }
         let of_directory = path.parent().and_then(owner);
         write(
             file,
