@@ -149,8 +149,6 @@ class Broker(Application):
         self.port = "1884"
         self.replace("config/mosquitto.conf", "1883", self.port)
         self.apply()
-        # As under Docker, an edit in a writable directory restarts nothing.
-        self.pipeline("restart", "broker/mqtt")
 
 
 class Store(Application):

@@ -26,7 +26,7 @@ while sleep 0.1; do :; done
 """
 IMAGE = Image(tag="witness:1", user="witness", programs=[], files={"/bin/witness": WITNESS}, config={"Entrypoint": ["witness"]})
 COMPOSE = """name: shop
-x-shoal: {{ update: {{ watch: 1s }} }}
+x-shoal: {{ update: {{ watch: 1s }}, mounts: {{ ./state: volume }} }}
 x-box: &box {{ image: "witness:1", restart: always, environment: {{ RELEASE: "{release}" }}, volumes: ["{events}:/events"] }}
 services:
   db: {{ <<: *box, command: [db], secrets: [password], volumes: ["{events}:/events", "./state:/state"] }}

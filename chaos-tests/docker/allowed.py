@@ -58,10 +58,15 @@ def is_replacement(d: Difference, service: str) -> bool:
 
 
 def edited_file(d: Difference) -> bool:
-    has_copies = "configs" in d.project.keys or any(":/etc/" in mount for mount in d.project.keys["volumes"])
+    has_copies = "configs" in d.project.keys or any(re.match(r"\./(conf|app\.conf):", it) for it in d.project.keys["volumes"])
     loses_layer = d.matches("data .*", shoal="None") and not is_mounted(d) and not is_anonymous(d)
     is_announced = "writable layer" in d.output
     return d.step == "edit-files" and has_copies and (is_replacement(d, "app") or loses_layer and is_announced)
+
+
+def write_of_replicas(d: Difference) -> bool:
+    targets = [it.split(":")[1] for it in d.project.keys["volumes"] if it.startswith("./") and not it.endswith(":ro")]
+    return "scale" in d.project.keys and d.place in targets and "is mounted read-only" in d.output
 
 
 def kept_volume(d: Difference) -> bool:
@@ -116,7 +121,7 @@ RULES: dict[str, Callable[[Difference], bool]] = {
     "Sidecars": sidecar,
     "`post_start`": extra_hook,
     "Edits of copied files": edited_file,
-    "Writes to copied files": lambda d: d.place == "/etc/app" and "`./conf`: each task gets a copy" in d.output,
+    "Writes of replicas to local files": write_of_replicas,
     "Anonymous volumes": kept_volume,
     "Anonymous volumes of replicas": volume_of_replicas,
     "Owner of an empty volume": empty_volume,

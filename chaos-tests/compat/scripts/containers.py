@@ -116,7 +116,7 @@ def releases(cluster: Cluster) -> None:
             "volumes": ["./pages:/pages"],
             "x-shoal": {"update": {"watch": "2s"}, "image": {"keep_volumes": number > 1}},
         }
-        (project / "compose.yaml").write_text(json.dumps({"services": {"web": web}}))
+        (project / "compose.yaml").write_text(json.dumps({"services": {"web": web}, "x-shoal": {"mounts": {"./pages": "volume"}}}))
         cluster.shoal("apply", *WAIT, project, status=status)
 
     for number in 1, 2, 3:

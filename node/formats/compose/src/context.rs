@@ -21,6 +21,13 @@ pub struct Context {
     pub level3: BTreeSet<String>,
     /// Whether all services keep them.
     pub is_all_level3: bool,
+    /// The Compose names of the services whose mounts stay as release 0.5.0 translated them, so that applying an unchanged
+    /// file restarts nothing. Those with [`Rules::Level3`] need no entry.
+    pub kept_mounts: BTreeSet<String>,
+    /// Whether the mounts of all services stay so.
+    pub keeps_all_mounts: bool,
+    /// Where the project's data is today.
+    pub storage: Storage,
     /// The native names of the volumes whose NFS options are ignored.
     pub local_volumes: BTreeSet<String>,
     /// Whether the cluster can store the key `expose`.
@@ -29,6 +36,29 @@ pub struct Context {
     pub stores_whole_batch: bool,
     /// Present if Traefik's labels become routes.
     pub traefik: Option<TraefikContext>,
+}
+
+/// The volumes and the copies that a project has in a cluster. A path keeps the volume that holds its data.
+#[derive(Clone, Debug, Default)]
+pub struct Storage {
+    /// The full names of the volumes that exist, or that the launch of a deployed service creates.
+    pub volumes: BTreeSet<String>,
+    /// The full names of the volumes for which a deployed service has the first files.
+    pub seeded: BTreeSet<String>,
+    /// The full names of the volumes that hold one mounted file.
+    pub files: BTreeSet<String>,
+    /// The id of each deployed service with the target of each directory that it has as a copy.
+    pub copies: BTreeSet<(String, String)>,
+}
+
+impl Storage {
+    /// The full name of the volume that a service of a project mounts as `source`.
+    pub fn full_name(project: &str, source: &str) -> String {
+        match source.contains('/') {
+            true => format!("/{}", source.trim_start_matches('/')),
+            false => format!("/{project}/{source}"),
+        }
+    }
 }
 
 /// What the translation of Traefik's labels needs from the cluster.
@@ -47,6 +77,13 @@ impl Context {
             is_all_level3: true,
             ..Context::default()
         }
+    }
+
+    /// Whether the service with this Compose name keeps the mounts of an earlier release.
+    pub fn keeps_mounts(&self, name: &str) -> bool {
+        self.keeps_all_mounts
+            || self.kept_mounts.contains(name)
+            || self.rules(name) == Rules::Level3
     }
 
     /// The rules of the service with this Compose name.

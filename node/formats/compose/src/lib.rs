@@ -13,7 +13,7 @@ mod tests;
 mod translate;
 mod tree;
 
-pub use context::{Context, Outline, Rules, TraefikContext};
+pub use context::{Context, Outline, Rules, Storage, TraefikContext};
 pub use files::{Attributes, Entry, Files};
 pub use load::{FILE_NAMES, Project, Request, is_compose, load};
 pub use report::Report;

@@ -44,3 +44,7 @@ pub const TRAEFIK_LABELS: usize = 2_000;
 pub const TRAEFIK_LABEL_BYTES: usize = 16 * 1024;
 /// Bytes of a compiled `redirectregex`. More: the host names of its routers answer 503.
 pub const TRAEFIK_REGEX_BYTES: usize = 256 * 1024;
+/// Bytes of a writable directory that a definition holds until a task writes to it. A larger one is a volume from the start.
+pub const SEED_BYTES: u64 = COPY_BYTES as u64 / 4;
+/// Entries of such a directory.
+pub const SEED_ENTRIES: usize = COPY_ENTRIES / 4;

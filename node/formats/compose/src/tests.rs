@@ -1,6 +1,7 @@
 //! Loads and translates projects in memory.
 
 mod loading;
+mod mounts;
 mod traefik;
 mod translation;
 

@@ -14,6 +14,7 @@ mod names;
 mod network;
 mod nfs;
 mod runtime;
+mod subpath;
 mod traefik;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub struct Translation {
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// The local data that the caller must import, or report.
     pub data: Vec<LocalData>,
+    /// The local paths whose files are in the document, by the full name of the volume that starts with them.
+    pub seeds: BTreeMap<String, PathBuf>,
     /// The named volumes of local directories that have no contents yet.
     pub empty_volumes: BTreeSet<String>,
     /// The local paths that the caller must upload, by the value of their key `bundle`.
@@ -49,10 +52,10 @@ pub struct Translation {
     pub outline: Outline,
 }
 
-/// A local directory that has contents, and the named volume that takes its place.
+/// A local file or a directory that has contents, and the named volume that takes its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalData {
-    /// The directory.
+    /// The file or the directory. A file is the only entry of its volume.
     pub path: PathBuf,
     /// The volume's name with the project's prefix, such as `shop/dir-data`.
     pub volume: String,
@@ -79,6 +82,7 @@ pub fn translate(
         document: table(project.root.position),
         secrets: BTreeMap::new(),
         data: Vec::new(),
+        seeds: BTreeMap::new(),
         empty_volumes: BTreeSet::new(),
         bundles: BTreeMap::new(),
     };

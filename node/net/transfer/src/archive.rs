@@ -62,6 +62,24 @@ pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
     archive.into_inner()?.flush()
 }
 
+/// As [`pack`], for a directory that has only this file.
+///
+/// # Errors
+/// The file cannot be read, or `out` cannot be written.
+pub fn pack_file(path: &Path, out: impl Write) -> io::Result<()> {
+    let (mut archive, file) = (tar::Builder::new(out), fs::File::open(path)?);
+    let metadata = file.metadata()?;
+    let mut header = empty_header(&metadata);
+    header.set_size(metadata.len());
+    let name = path.file_name().unwrap_or_default();
+    archive.append_data(&mut header, name, file.take(metadata.len()))?;
+    let mut header = empty_header(&metadata);
+    header.set_entry_type(EntryType::Directory);
+    header.set_mode(0o755);
+    archive.append_data(&mut header, ".", io::empty())?;
+    archive.into_inner()?.flush()
+}
+
 /// Whether these last bytes of a stream are the end of an archive from [`pack`].
 pub fn is_complete(tail: &[u8]) -> bool {
     tail.last_chunk::<TAIL_BYTES>().is_some_and(|tail| {

@@ -36,6 +36,7 @@ pub mod local;
 pub mod maintenance;
 pub mod member_events;
 pub mod members;
+pub mod mounts;
 pub mod named_volumes;
 pub mod networks;
 pub mod offsite;

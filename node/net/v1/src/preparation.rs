@@ -5,11 +5,13 @@
 //! 3. The caller translates the project again, in [`ProjectPlan::context`].
 //! 4. [`ProjectPlan::complete_all`] adds what the images define.
 
-use shoal_compose::{Context, Outline};
+use shoal_compose::{Context, Outline, Storage};
+use shoal_document::warning::{Code, Kind, Warning};
 use shoal_spec::read::MultiSite;
 use shoal_workload::Workload;
 
-use crate::projects::{Keys, ProjectPlan, ProjectRequest, has_image};
+use crate::mounts::{Deployed, volumes};
+use crate::projects::{Keys, ProjectPlan, ProjectRequest, completed, has_image};
 
 /// One translation of a Compose project.
 #[derive(Debug, Default)]
@@ -24,23 +26,50 @@ pub struct Translated {
     pub services: Vec<(String, Keys)>,
 }
 
+/// What [`ProjectRequest::describe`] has found out about a project.
+#[derive(Debug, Default)]
+pub struct Described {
+    outline: Outline,
+    deployed: Deployed,
+    storage: Storage,
+}
+
 impl ProjectRequest {
     /// Adds a Compose project and the `others`, which are the definitions of other files, each with its keys if it is a
-    /// native service. Returns the project's outline.
+    /// native service.
     ///
-    /// `translate` returns `None` if there is no project, or if it is invalid in that context.
+    /// `translate` returns `None` if there is no project, or if it is invalid in that context. `fetch` gets the services
+    /// that have mounts, if there are any.
     ///
     /// # Errors
-    /// That of `translate`.
+    /// That of `translate` or `fetch`.
     pub fn describe<E>(
         &mut self,
         translate: impl Fn(&Context) -> Result<Option<Translated>, E>,
+        fetch: impl FnOnce(&[(String, Keys)]) -> Result<Deployed, E>,
         others: Vec<(String, Option<Keys>)>,
-    ) -> Result<Outline, E> {
-        let earlier = translate(&Context::earlier())?;
+    ) -> Result<Described, E> {
+        // Any master can read the mounts of the earlier release, and the plan does not depend on the difference.
+        let mut context = Context {
+            keeps_all_mounts: true,
+            ..Context::default()
+        };
+        let first = translate(&context)?
+            .map_or_else(|| translate(&Context::earlier()), |it| Ok(Some(it)))?;
+        let mut first = first.unwrap_or_default();
+        first.services.retain(|(_, keys)| !volumes(keys).is_empty());
+        let deployed = match first.services.is_empty() {
+            true => Deployed::default(),
+            false => fetch(&first.services)?,
+        };
+        context.storage = deployed.storage(&first.name);
+        let earlier = translate(&Context {
+            is_all_level3: true,
+            ..context.clone()
+        })?;
         self.earlier = earlier.iter().flat_map(|it| it.services.clone()).collect();
         // A key that only Docker's rules refuse is no error for the services that keep the earlier ones.
-        let project = translate(&Context::default())?.or(earlier);
+        let project = translate(&context)?.or(earlier);
         self.project = project.as_ref().map(|it| it.name.clone());
         let Translated {
             disabled,
@@ -63,19 +92,83 @@ impl ProjectRequest {
             .into_iter()
             .chain(with_images)
             .for_each(|(id, keys)| self.add(id, keys));
-        Ok(outline)
+        let storage = context.storage;
+        Ok(Described {
+            outline,
+            deployed,
+            storage,
+        })
+    }
+}
+
+impl Described {
+    /// The context of the final translation for a master that makes no plans.
+    pub fn without_plan(self) -> Context {
+        Context {
+            storage: self.storage,
+            ..Context::earlier()
+        }
     }
 }
 
 impl ProjectPlan {
-    /// The context of the final translation.
-    pub fn context(&self, outline: &Outline) -> Context {
-        Context {
+    /// The context of the final translation. A service that the request would not restart keeps the mounts of an earlier
+    /// release, with a note.
+    ///
+    /// # Errors
+    /// That of `translate`.
+    pub fn context<E>(
+        &mut self,
+        request: &ProjectRequest,
+        described: Described,
+        translate: impl Fn(&Context) -> Result<Option<Translated>, E>,
+    ) -> Result<Context, E> {
+        let Described {
+            outline,
+            deployed,
+            storage,
+        } = described;
+        let mut context = Context {
             stores_expose: self.stores_expose,
             stores_whole_batch: self.stores_whole_batch,
             traefik: self.traefik.clone(),
+            keeps_all_mounts: !self.stores_seeds,
+            storage,
             ..outline.keeping(&self.earlier, &self.local_volumes)
+        };
+        if context.keeps_all_mounts || request.docker_rules || deployed.services.is_empty() {
+            return Ok(context);
         }
+        let earlier = Context {
+            keeps_all_mounts: true,
+            ..context.clone()
+        };
+        let mut kept = translate(&earlier)?.unwrap_or_default().services;
+        kept.retain(|(id, keys)| {
+            let additions = self.additions.get(id).map_or(&[][..], Vec::as_slice);
+            !self.moved.contains(id)
+                && completed(keys, additions).is_ok_and(|it| deployed.has_same_tasks(id, &it))
+        });
+        let current = translate(&context)?.unwrap_or_default().services;
+        let names = outline
+            .ids
+            .iter()
+            .filter(|(_, id)| kept.iter().any(|it| it.0 == **id));
+        context.kept_mounts = names.map(|(name, _)| name.clone()).collect();
+        let last = translate(&context)?.unwrap_or_default().services;
+        let ids = Vec::from_iter(
+            last.iter()
+                .filter(|it| kept.contains(it) && !current.contains(it))
+                .map(|it| it.0.as_str()),
+        );
+        if !ids.is_empty() {
+            let message = format!(
+                "the earlier mounts, which can lose or hide writes, stay for {} until an update or `shoal apply --docker-rules`",
+                ids.join(", ")
+            );
+            self.add(Warning::note(Code::ContainerRules, message).about_all(Kind::Service, ids));
+        }
+        Ok(context)
     }
 
     /// Completes each definition, and gives the jobs in `depends_on` the builds of their services.

@@ -53,6 +53,9 @@ pub struct ProjectPlan {
     /// Whether the cluster records the `origin` of an apply.
     #[serde(default)]
     pub stores_origin: bool,
+    /// Whether the cluster can store the keys `volumes.subpath` and `volumes.on_write`.
+    #[serde(default)]
+    pub stores_seeds: bool,
     /// Present if the cluster translates Traefik's labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traefik: Option<shoal_compose::TraefikContext>,

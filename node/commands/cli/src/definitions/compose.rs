@@ -7,7 +7,7 @@ use std::{env, fs, io};
 
 use clap::Args;
 use shoal_client::secrets::SecretValue;
-use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request};
+use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request, Storage};
 use shoal_document::{Diagnostic, Position};
 use shoal_portable::MetadataExt as _;
 use shoal_spec::read::{self, Variables};
@@ -42,8 +42,10 @@ pub(crate) struct Project {
     pub outline: Outline,
     /// The values of its secrets, by name.
     pub secrets: BTreeMap<String, SecretValue>,
-    /// The local directories with content that became named volumes, by the volume's full name.
+    /// The local paths with content that became named volumes, by the volume's full name.
     pub data: BTreeMap<String, PathBuf>,
+    /// The local paths whose files are in the definitions, by the full name of the volume that starts with them.
+    pub seeds: BTreeMap<String, PathBuf>,
     /// The named volumes of local directories without content.
     pub empty_volumes: Vec<String>,
     /// The local paths that became bundles, by reference.
@@ -172,8 +174,9 @@ impl Input {
             data: own
                 .data
                 .into_iter()
-                .map(|it| (volume_name(&own.name, &it.volume), it.path))
+                .map(|it| (Storage::full_name(&own.name, &it.volume), it.path))
                 .collect(),
+            seeds: own.seeds,
             name: own.name,
             disabled: own.disabled,
             empty_volumes: Vec::from_iter(own.empty_volumes),
@@ -237,14 +240,6 @@ impl Files for Input {
             Some(text) => Ok(text.into()),
             None => fs::read(path).map_err(|error| error.to_string()),
         }
-    }
-}
-
-/// The full name of the volume that a service of a project mounts as `source`.
-pub(crate) fn volume_name(project: &str, source: &str) -> String {
-    match source.contains('/') {
-        true => format!("/{}", source.trim_start_matches('/')),
-        false => format!("/{project}/{source}"),
     }
 }
 

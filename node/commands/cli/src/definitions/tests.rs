@@ -193,7 +193,7 @@ fn strict_refuses_lost_data_and_exposed_keys_but_no_advice() {
         (
             "volumes: ['./d:/w']",
             " b: {image: i, volumes: ['./d/a.db:/t:ro']}",
-            Some("never shows"),
+            None,
         ),
         ("oom_kill_disable: true", "", Some("ignored")),
     ] {
@@ -354,7 +354,7 @@ fn a_directory_with_a_compose_file_is_one_project() {
     );
     let project = compose::Project::of(&read).unwrap();
     assert_eq!(
-        Vec::from_iter(project.data.values()),
+        Vec::from_iter(project.seeds.values()),
         [&directory.path().join("data")]
     );
     flags.compose.profiles.push("debug".to_owned());

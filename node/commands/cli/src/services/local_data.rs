@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use shoal_client::client::Client;
+use shoal_compose::Storage;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::apply::{Applied, Apply, PATH};
 use shoal_spec::model::{Command, Service, Volume};
@@ -16,7 +17,7 @@ use shoal_workload::defaults;
 
 use super::{ChangeFlags, actions, wait};
 use crate::definitions::Definition;
-use crate::definitions::compose::{Project, volume_name};
+use crate::definitions::compose::Project;
 use crate::output::{note, say};
 use crate::response::{found, parse, to_json};
 use crate::{storage::named_volumes, storage::volumes};
@@ -90,7 +91,7 @@ impl Upload<'_> {
             .volumes
             .iter()
             .chain(service.sidecars.values().flat_map(|it| &it.volumes));
-        all.filter_map(|it| Some(volume_name(&self.project.name, it.source.as_ref()?)))
+        all.filter_map(|it| Some(Storage::full_name(&self.project.name, it.source.as_ref()?)))
             .collect()
     }
 
@@ -188,6 +189,7 @@ mod tests {
             disabled: Vec::new(),
             secrets: [].into(),
             data: [].into(),
+            seeds: [].into(),
             empty_volumes: Vec::new(),
             bundles: [].into(),
         };

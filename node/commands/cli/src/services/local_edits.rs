@@ -68,11 +68,16 @@ impl<'a> Edits<'a> {
             Vec::from_iter(overwrite.iter().map(|it| absolute(it))),
         );
         let is_mounted = |path: &Path| {
-            project.is_some_and(|own| own.data.values().any(|it| path.starts_with(it)))
+            project.is_some_and(|own| {
+                own.data
+                    .values()
+                    .chain(own.seeds.values())
+                    .any(|it| path.starts_with(it))
+            })
         };
         if let Some(path) = overwrite.iter().find(|it| !is_mounted(it)) {
             let why = format!(
-                "--overwrite {}: it is not in a directory that becomes a volume",
+                "--overwrite {}: it is not in a path that becomes a volume",
                 path.display()
             );
             return Err(Failure::new(Exit::Usage, why, "name a local path"));
@@ -94,32 +99,55 @@ impl<'a> Edits<'a> {
                 edits.bundles.push((reference, path));
             }
         }
-        if project.data.is_empty() && project.empty_volumes.is_empty() {
-            return Ok(edits);
+        edits.review_volumes(client, project, definitions, &overwrite)?;
+        Ok(edits)
+    }
+
+    fn review_volumes(
+        &mut self,
+        client: &Client,
+        project: &'a Project,
+        definitions: &[Definition],
+        overwrite: &[PathBuf],
+    ) -> Result<(), Failure> {
+        if project.data.is_empty() && project.seeds.is_empty() && project.empty_volumes.is_empty() {
+            return Ok(());
         }
         let (volumes, mut conflicts) = (named_volumes::list(client)?, Vec::new());
         for volume in volumes
             .iter()
             .filter(|it| local_data::is_filled(project, it))
         {
-            if let Some(path) = project.data.get(&volume.name) {
-                let directory = Directory::scan(&volume.name, path, &overwrite);
+            if let Some(path) = project
+                .data
+                .get(&volume.name)
+                .or(project.seeds.get(&volume.name))
+            {
+                let directory = Directory::scan(&volume.name, path, overwrite);
                 let found = directory.compare(client)?;
                 directory.report(&found);
-                edits.has_edits |= !found.send.is_empty();
-                conflicts.extend(found.conflicts.iter().map(|it| path.join(it)));
-                edits
-                    .directories
-                    .extend(found.generation.map(|_| directory));
+                self.has_edits |= !found.send.is_empty();
+                conflicts.extend(found.conflicts.iter().map(|it| directory.path.join(it)));
+                self.directories.extend(found.generation.map(|_| directory));
             }
+        }
+        // Record the seeds, so that later edits can be merged once a write has created their volumes.
+        for (name, path) in project
+            .seeds
+            .iter()
+            .filter(|it| volumes.iter().all(|own| own.name != *it.0))
+        {
+            let mut directory = Directory::scan(name, path, &[]);
+            directory.request.start = true;
+            self.directories.push(directory);
         }
         if definitions.iter().any(|it| it.sites.is_none()) {
             let empty = project.empty_volumes.iter();
-            edits.new_volumes = empty
+            self.new_volumes = empty
                 .filter(|name| volumes.iter().all(|it| it.name != **name))
                 .collect();
         }
-        refuse(Path::new(""), &conflicts).map(|()| edits)
+        refuse(Path::new(""), &conflicts)
     }
 
     /// Whether there is a bundle or an edited file to send.
@@ -250,7 +278,7 @@ fn list(root: &Path, paths: impl ExactSizeIterator<Item = impl AsRef<Path>>) -> 
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// A local directory whose volume exists.
+/// A local directory and its volume. For a mounted file, it is the directory of that file, with no other entry.
 struct Directory<'a> {
     path: &'a Path,
     /// The scan of the directory. Its `files` are empty, because they were moved to `request`.
@@ -260,7 +288,10 @@ struct Directory<'a> {
 
 impl<'a> Directory<'a> {
     fn scan(volume: &str, path: &'a Path, overwrite: &[PathBuf]) -> Self {
-        let mut scan = Scan::of(path);
+        let (mut scan, path) = match path.parent().filter(|_| path.is_file()) {
+            Some(parent) => (Scan::of_file(path), parent),
+            None => (Scan::of(path), path),
+        };
         let inside = overwrite.iter().filter_map(|it| it.strip_prefix(path).ok());
         let request = CompareFiles {
             name: volume.to_owned(),
@@ -310,7 +341,7 @@ impl<'a> Directory<'a> {
         if let Some(names) = list(self.path, found.send.keys()) {
             note(
                 Code::FilesCopied,
-                format!("to update in the volume {volume}, without a restart: {names}"),
+                format!("to update in the volume {volume}: {names}"),
             );
         }
     }

@@ -23,7 +23,7 @@ pub struct ProjectUpdateFlags {
     /// First stop and remove the project's services that have left the Compose file. Their named volumes stay.
     #[arg(long)]
     pub remove_orphans: bool,
-    /// Give Docker's container rules to unchanged Compose services too, which replaces their instances.
+    /// Give Docker's container rules and the current mounts to unchanged Compose services too, which replaces their instances.
     #[arg(long)]
     pub docker_rules: bool,
     /// Resolve the tags of all images again, and deploy the builds that have changed.
@@ -132,7 +132,8 @@ impl Planned {
             }))
         };
         let request = &mut self.request;
-        let outline = request.describe(translate, with_keys(client, others.to_vec())?)?;
+        let fetch = |services: &[(String, Keys)]| super::diff::deployed(client, services);
+        let described = request.describe(translate, fetch, with_keys(client, others.to_vec())?)?;
         if request.project.is_none() && request.services.is_empty() {
             return Ok(Context::default());
         }
@@ -141,10 +142,10 @@ impl Planned {
             self.plan
                 .refusals
                 .extend((request.docker_rules || request.pull).then(|| why.to_owned()));
-            return Ok(Context::earlier());
+            return Ok(described.without_plan());
         };
         self.plan = parse(plan)?;
-        Ok(self.plan.context(&outline))
+        self.plan.context(request, described, translate)
     }
 
     /// The ids of all services that the command removes, as orphans or by pruning.

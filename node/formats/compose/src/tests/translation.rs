@@ -189,7 +189,7 @@ fn local_paths_become_copies_or_volumes_and_data_is_reported() {
             0,
         ),
         ("[./s:/etc/app]", "source: dir-s", 1),
-        ("[/shop/d:/t]", "source: dir-d, no_copy: true", 1),
+        ("[/shop/d:/t]", "source: dir-d, no_copy: true", 0),
         ("[./d:/t:ro, ./d:/usr/local/etc/app]", "source: dir-d", 1),
         ("[./large:/etc/app]", "source: dir-large", 1),
         ("[../new/x:/t]", "source: dir-up.new.x", 0),
@@ -214,7 +214,10 @@ fn a_refusal_names_the_next_step() {
             "docker save shop-b | shoal image load -",
         ),
         ("volumes: [/run/docker.sock:/s]", "shoal ingress"),
-        ("volumes: [./a.db:/a.db]", "move it to a directory"),
+        (
+            "volumes: [./a.db:/a.db]\n  deploy: {mode: global}",
+            "move it to a directory",
+        ),
         ("volumes: [./x/y:/a, ./x.y:/b]", "rename the directory"),
         ("\n A: {image: i}", "rename one of them"),
     ] {
@@ -277,25 +280,6 @@ fn a_post_start_hook_is_not_reported_as_ignored() {
 }
 
 #[test]
-fn a_copy_that_overlaps_the_volume_of_another_service_is_reported() {
-    for (written, copied, is_stale) in [
-        ("./d/e", "./d:/t:ro", true),
-        ("./d", "./d/e:/t:ro", true),
-        ("./d", "./d/a.db:/t:ro", true),
-        ("./d", "./d/e/f:/t:ro", false),
-        ("./d", "./d:/t:ro", false),
-        ("./d/e", "./d:/t:ro, ./d/e:/t/e:ro", false),
-        ("./", "./d:/t:ro", false),
-    ] {
-        let keys = format!("volumes: [{written}:/w]\n b: {{image: i, volumes: [{copied}]}}");
-        let outcome = read(&keys, &[("d/e/f", "x"), ("d/a.db", "x")]);
-        let expected = format!("never shows what services write to {written};");
-        assert_eq!(outcome.errors, "");
-        assert_eq!(outcome.warnings.contains(&expected), is_stale, "{keys}");
-    }
-}
-
-#[test]
 fn a_port_that_docker_would_not_publish_is_reported() {
     let warnings = |keys: &str| {
         let keys = format!("ports: ['1:2']\n  {keys}\nnetworks: {{n: {{internal: true}}}}");
@@ -304,19 +288,6 @@ fn a_port_that_docker_would_not_publish_is_reported() {
     assert!(warnings("networks: [n]").contains("published although"));
     assert_eq!(warnings("networks: [n, default]"), "");
     assert_eq!(warnings("networks: [n]\n  deploy: {mode: replicated}"), "");
-}
-
-#[test]
-fn a_read_only_bind_volume_that_becomes_writable_is_reported() {
-    let warns = |mount: &str, options: &str| {
-        let keys = format!(
-            "volumes: ['{mount}']\nvolumes: {{v: {{driver_opts: {{o: '{options}', device: /srv}}}}}}"
-        );
-        read(&keys, &[]).warnings.contains("/t is writable")
-    };
-    assert!(warns("v:/t", "bind,ro"));
-    assert!(!warns("v:/t:ro", "bind,ro"));
-    assert!(!warns("v:/t", "bind"));
 }
 
 #[test]

@@ -201,9 +201,11 @@ fn restart(service: &mut Service<'_>, is_server: bool) {
 fn update(service: &mut Service<'_>, is_server: bool) {
     let order = service.rest.take("deploy.update_config.order");
     let mounts = service.native.list("volumes");
-    let has_volume = mounts
-        .iter()
-        .any(|it| it.has("source") || it.has("size") || it.has("nfs") && !it.is("read_only"));
+    let has_volume = mounts.iter().any(|it| {
+        it.has("source") && !it.is("on_write")
+            || it.has("size")
+            || it.has("nfs") && !it.is("read_only")
+    });
     let is_exclusive = mounts
         .iter()
         .any(|it| it.has("host") && !it.is("read_only"))

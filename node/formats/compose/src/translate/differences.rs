@@ -190,7 +190,9 @@ fn volume(key: &str, node: &mut Node, report: &mut Report) {
     let options = node
         .take("driver_opts")
         .filter(|it| !it.str("o").contains("bind") || it.str("device").is_empty());
-    if let Some(driver) = node.take("driver").or(options) {
+    // A refusal of this volume has said more.
+    let driver = node.take("driver").or(options);
+    if let Some(driver) = driver.filter(|_| report.errors.is_empty()) {
         report.warn(driver.position, key, "the driver and its options are ignored, so this is an empty directory on one agent; to use remote storage, mount it on the agents and bind its path");
     }
 }

@@ -1,14 +1,13 @@
 //! Volumes, bind mounts, tmpfs, configs and secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use shoal_document::Node;
-use shoal_document::warning::Code;
 
-use super::local::{self, Local};
-use super::{Service, names, nfs, size};
+use super::local::{self, Local, Reader};
+use super::{Service, names, nfs, size, subpath};
 use crate::context::Rules;
 use crate::files::{self, Entry, Files};
 use crate::limits::COPY_BYTES;
@@ -26,7 +25,13 @@ pub(super) fn translate(service: &mut Service<'_>, local: &Local) -> Option<()> 
     for item in service.rest.take_list("tmpfs") {
         short_tmpfs(service, &item);
     }
-    for (owner, mut rest) in collect(service)?.into_values() {
+    let (all, mut nested) = (collect(service)?, BTreeMap::new());
+    let others = service.extension.list("volumes").iter();
+    let others = others
+        .chain(service.native.list("tmpfs"))
+        .map(|it| it.str("path"));
+    let targets = BTreeSet::from_iter(all.keys().copied().chain(others).map(PathBuf::from));
+    for (owner, mut rest) in all.into_values() {
         let mount = rest.clone();
         for key in [
             "type",
@@ -45,7 +50,17 @@ pub(super) fn translate(service: &mut Service<'_>, local: &Local) -> Option<()> 
         // Tasks have no SELinux label of their own, so there is nothing to relabel.
         rest.take("bind.selinux");
         service.rest.push("volumes", rest);
-        if let Some(mut native) = volume(service, owner, &mount, local) {
+        let mut inner = Vec::new();
+        if let Some(mut native) = volume(service, owner, &mount, local, &mut inner) {
+            for (path, mut keys) in inner {
+                if mount.is("read_only") {
+                    keys.put("read_only", true);
+                }
+                nested.insert(
+                    files::join(Path::new(mount.str("target")), &path.to_string_lossy()),
+                    keys,
+                );
+            }
             if native.has("source") && service.is_global() {
                 service.warn(&mount, "volumes", "each instance of a global service gets its own empty volume of 1GiB; set another `size` in `x-shoal.volumes`");
                 native.put("", json!({ "size": "1GiB" }));
@@ -64,6 +79,10 @@ pub(super) fn translate(service: &mut Service<'_>, local: &Local) -> Option<()> 
             service.native.push("volumes", native);
         }
     }
+    for (path, mut keys) in nested.into_iter().filter(|it| !targets.contains(&it.0)) {
+        keys.put("path", path.to_string_lossy());
+        service.native.push("volumes", keys);
+    }
     Some(())
 }
 
@@ -79,7 +98,12 @@ fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, 
             .filter(|it| !local::is_replaced(node, it))
         {
             let mut copy = service.report.copy(mount)?;
-            copy.put("read_only", read_only || mount.is("read_only"));
+            let is_declared = !service.context.keeps_mounts(service.name)
+                && local::is_read_only(service.project, mount);
+            copy.put(
+                "read_only",
+                read_only || mount.is("read_only") || is_declared,
+            );
             all.entry(mount.str("target")).or_insert((owner, copy));
         }
         for item in node.list("volumes_from") {
@@ -122,21 +146,27 @@ fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, 
     Some(all)
 }
 
-/// The source of a native volume, if the mount needs one.
-fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -> Option<Node> {
+/// The source of a native volume, if the mount needs one. `inner` gets the separate volumes that belong inside it.
+fn volume(
+    service: &mut Service<'_>,
+    owner: &str,
+    mount: &Node,
+    local: &Local,
+    inner: &mut Vec<(PathBuf, Node)>,
+) -> Option<Node> {
     let (project, target) = (service.project, mount.str("target"));
+    check_driver(service, mount);
     if let Some(path) = local::bound(project, mount) {
-        let declared = project.find("volumes", mount.str("source"));
-        let options = declared.map_or("", |it| it.str("driver_opts.o"));
-        if options.split(',').any(|it| it.trim() == "ro") && !mount.is("read_only") {
-            service.warn_as(Code::MountWritable, mount, "volumes", &format!("{target} is writable, because `ro` in `driver_opts` is ignored; add `:ro` to the mount"));
-        }
-        return match local.get(&(path.clone(), service.rules)) {
-            Some(keys) => service.report.copy(keys),
-            None => host(service, mount, &path.to_string_lossy()),
+        let reader = Reader::of(project, service.context, service.name);
+        let Some(found) = local.get(&(path.clone(), reader)) else {
+            return host(service, mount, &path.to_string_lossy());
         };
+        for (path, keys) in &found.inner {
+            inner.push((path.clone(), service.report.copy(keys)?));
+        }
+        return service.report.copy(&found.keys);
     }
-    let mut name = match (
+    let name = match (
         mount.str("type"),
         project.find("volumes", mount.str("source")),
     ) {
@@ -167,28 +197,75 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
             return None;
         }
     };
+    Some(named(service, (owner, mount), name, inner))
+}
+
+/// The native keys of a mount of the volume `name`, which `owner` declares.
+fn named(
+    service: &Service<'_>,
+    (owner, mount): (&str, &Node),
+    mut name: String,
+    inner: &mut Vec<(PathBuf, Node)>,
+) -> Node {
+    let project = service.project;
     // A name with a slash would be one volume for all sites.
     if service.extension.has("sites") || project.root.has("x-shoal.sites") {
         name = names::segment(&name);
     }
-    if let Some(subpath) = mount.at("volume.subpath") {
-        name = format!("{name}.{}", names::segment(subpath.str("")));
-        service.warn(
-            subpath,
-            "volumes",
-            &format!("the subpath becomes the separate volume `{name}`"),
-        );
-    }
+    let parts = subpath::resolve(service, mount, &name);
+    let separate = parts.inner.into_iter();
+    inner.extend(separate.map(|(path, it)| {
+        (
+            path,
+            placed(json!({ "source": it, "no_copy": true }), mount.position),
+        )
+    }));
     let is_external = service.rules == Rules::Docker
         && project
             .find("volumes", mount.str("source"))
             .is_some_and(|it| it.is("external"));
     let is_anonymous =
         service.rules == Rules::Docker && !mount.has("source") && owner == service.name;
-    Some(placed(
-        json!({ "source": name, "anonymous": is_anonymous.then_some(true), "external": is_external.then_some(true), "no_copy": mount.is("volume.nocopy").then_some(true) }),
+    placed(
+        json!({ "source": parts.source, "subpath": parts.subpath, "anonymous": is_anonymous.then_some(true), "external": is_external.then_some(true), "no_copy": mount.is("volume.nocopy").then_some(true) }),
         mount.position,
-    ))
+    )
+}
+
+/// Refuses a volume whose driver would be ignored, because it would be an empty local directory.
+fn check_driver(service: &mut Service<'_>, mount: &Node) {
+    let declared = service.project.find("volumes", mount.str("source"));
+    let Some(declared) = declared.filter(|_| mount.str("type") == "volume") else {
+        return;
+    };
+    let is_bind = local::bound(service.project, mount).is_some();
+    let is_local = matches!(declared.str("driver"), "" | "local" | "default");
+    let has_options = declared.entries("driver_opts").len() > 0;
+    if is_bind
+        || is_local && !has_options
+        || nfs::is_export(declared)
+        || service.context.keeps_mounts(service.name)
+    {
+        return;
+    }
+    let kind = [
+        declared.str("driver_opts.type"),
+        declared.str("driver"),
+        "local",
+    ];
+    let kind = kind
+        .into_iter()
+        .find(|it| !it.is_empty())
+        .unwrap_or_default();
+    let why = format!(
+        "this `{kind}` storage is not supported, and the service would start on a local directory instead; mount the storage on \
+         the agents and bind its path, or remove `driver` and `driver_opts` to use a volume on one agent"
+    );
+    service.report.error(
+        declared.position,
+        &format!("volumes.{}", mount.str("source")),
+        &why,
+    );
 }
 
 /// Under Docker's rules, a sidecar has the replicas of its pod.

@@ -8,11 +8,16 @@ use crate::context::{Context, Rules};
 use crate::load::Project;
 use crate::tree::{Tree, placed};
 
+/// Whether a declared volume names an export.
+pub(super) fn is_export(declared: &Node) -> bool {
+    matches!(declared.str("driver_opts.type"), "nfs" | "nfs4")
+        && matches!(declared.str("driver"), "" | "local")
+}
+
 /// Whether a declared volume is mounted from its export.
 pub(super) fn is_mounted(project: &Project, context: &Context, declared: &Node) -> bool {
     let mut services = project.root.entries("services");
-    matches!(declared.str("driver_opts.type"), "nfs" | "nfs4")
-        && matches!(declared.str("driver"), "" | "local")
+    is_export(declared)
         && !context
             .local_volumes
             .contains(&names::resource(project, declared))

@@ -84,8 +84,6 @@ impl Code {
 
 codes! {
     Data {
-        /// A mount is a copy of a directory that another service writes to.
-        StaleCopy,
         /// A volume gets smaller.
         VolumeShrinks,
         /// A path gets a new, empty volume.
@@ -198,8 +196,8 @@ codes! {
     Definition {
         /// A file has an unknown key, or one that Shoal ignores or treats differently.
         KeyIgnored,
-        /// A mount is writable, because `ro` in `driver_opts` is ignored.
-        MountWritable,
+        /// A mount is read-only, because its service could not keep the writes.
+        MountReadOnly,
         /// A file, a directory, a variable or standard input is not read.
         InputIgnored,
         /// An import or an export omits or changes something.
@@ -257,11 +255,6 @@ impl Code {
     /// Whether `--strict` refuses a file with this warning. The list is closed, because a longer one would fail
     /// pipelines that pass today.
     pub fn fails_strict(self) -> bool {
-        [
-            Code::KeyIgnored,
-            Code::StaleCopy,
-            Code::PrivateKeyInDefinition,
-        ]
-        .contains(&self)
+        [Code::KeyIgnored, Code::PrivateKeyInDefinition].contains(&self)
     }
 }

@@ -64,6 +64,26 @@ impl Scan {
         scan
     }
 
+    /// Reads one file, as the only entry of its directory.
+    pub fn of_file(path: &Path) -> Scan {
+        let name = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        let found = match path {
+            _ if is_database(path) => Err("a database".to_owned()),
+            _ if path.is_symlink() => Err("a symbolic link".to_owned()),
+            _ => of_local(path).map_err(unreadable),
+        };
+        let mut scan = Scan::default();
+        match found {
+            Ok(found) => _ = scan.files.insert(name, found),
+            Err(why) => scan.skipped.push((name, why)),
+        }
+        scan
+    }
+
     /// Whether a path is at or below a skipped one.
     pub fn skips(&self, path: &str) -> bool {
         self.skipped

@@ -6,7 +6,7 @@ use shoal_document::{Diagnostic, Position};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_serve_native::v1::projects::{Freshness, Unplanned, plan};
+use shoal_serve_native::v1::projects::{Freshness, Unplanned, deployed, plan};
 use shoal_spec::read::Object;
 use shoal_v1::preparation::Translated;
 use shoal_v1::projects::{Keys, Orphan, ProjectPlan, ProjectRequest, keys};
@@ -30,7 +30,12 @@ pub(super) fn read(
         file::read(text, context, warnings)
             .map(|(all, project)| (pinned(caller, view, all), project))
     };
-    let (mut objects, project) = read(&Context::default(), warnings)?;
+    // It refuses nothing that an unchanged service may keep.
+    let lenient = Context {
+        keeps_all_mounts: true,
+        ..Context::default()
+    };
+    let (mut objects, project) = read(&lenient, warnings)?;
     let translate = |context: &Context| {
         let own = project
             .as_ref()
@@ -45,7 +50,8 @@ pub(super) fn read(
     };
     let mut request = ProjectRequest::default();
     let others = with_keys(&objects).filter(|_| project.is_none());
-    let outline = request.describe(translate, others.collect())?;
+    let fetch = |services: &[(String, Keys)]| Ok(deployed(api, caller, &view.state, services));
+    let described = request.describe(translate, fetch, others.collect())?;
     let positions = Vec::from_iter(objects.iter().map(|it| (it.name.clone(), it.position)));
     let at = |service: Option<&str>| {
         let own = positions.iter().find(|it| Some(it.0.as_str()) == service);
@@ -61,11 +67,9 @@ pub(super) fn read(
         let refusals = plan.reported(Severity::Refusal);
         return Err(refusals.iter().map(locate).collect());
     }
-    let is_default =
-        plan.earlier.is_empty() && plan.local_volumes.is_empty() && plan.traefik.is_none();
-    if project.is_some() && !is_default {
+    if project.is_some() {
         warnings.clear();
-        objects = read(&plan.context(&outline), warnings)?.0;
+        objects = read(&plan.context(&request, described, translate)?, warnings)?.0;
     }
     warnings.extend(plan.findings.iter().map(locate));
     let all = objects.iter_mut();

@@ -164,7 +164,7 @@ impl<W: Write> Write for Tail<W> {
     }
 }
 
-/// Copies a local directory into a named volume that no task uses.
+/// Copies a local directory or file into a named volume that no task uses.
 pub(crate) fn import_directory(
     client: &Client,
     volume: &str,
@@ -174,7 +174,11 @@ pub(crate) fn import_directory(
         client,
         &route("import", &[("name", Some(volume))]),
         directory,
-        archive::pack,
+        if directory.is_file() {
+            archive::pack_file
+        } else {
+            archive::pack
+        },
     )
 }
 

@@ -1,7 +1,8 @@
 //! Local paths that services with different rules share.
 
 use super::*;
-use crate::{Attributes, Request, load, translate};
+use crate::limits::COPY_BYTES;
+use crate::{Attributes, Entry, Request, load, translate};
 
 struct Checkout(BTreeMap<PathBuf, Vec<u8>>);
 

@@ -27,8 +27,10 @@ use shoal_http::reply;
 use shoal_master::State;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_v1::projects::{ProjectPlan, ProjectRequest};
+use shoal_v1::mounts::Deployed;
+use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, keys};
 use shoal_v1::warning::{Code, Warning};
+use shoal_workload::Workload;
 
 use self::digests::Resolver;
 pub use self::inspect::Freshness;
@@ -157,6 +159,36 @@ pub fn plan(
     Ok(plan)
 }
 
+/// What the caller can see of these services, and of the named volumes.
+pub fn deployed(
+    api: &Api,
+    caller: &Caller,
+    state: &State,
+    services: &[(String, Keys)],
+) -> Deployed {
+    let request = ProjectRequest {
+        services: services
+            .iter()
+            .map(|it| (it.0.clone(), Keys::new()))
+            .collect(),
+        ..ProjectRequest::default()
+    };
+    let sight = api.policy.sight(caller);
+    let all = subject::deployed(state, &sight, &request).into_iter();
+    let services = all.filter_map(|(id, it)| {
+        let workload = Workload::Service(Box::new(it.service));
+        Some((id, keys(&workload, it.sites.as_ref())?))
+    });
+    let volumes = state.services.volumes.named.iter().map(|it| it.0);
+    Deployed {
+        services: services.collect(),
+        volumes: volumes
+            .filter(|it| sight.covers(it))
+            .map(str::to_owned)
+            .collect(),
+    }
+}
+
 /// Keeps the Compose rules of release 0.3.0 for a service on an old agent, and refuses a change
 /// that would lose data there.
 fn plan_for_old_agent(subject: &Subject<'_>, found: &inspect::Answers, plan: &mut ProjectPlan) {
@@ -180,6 +212,7 @@ fn empty_plan(state: &State) -> ProjectPlan {
         stores_expose: state.level().supports(Feature::NeighbourFailures),
         stores_whole_batch: state.level().supports(Feature::WholeBatches),
         stores_origin: state.level().supports(Feature::Rules6),
+        stores_seeds: state.level().supports(Feature::SeededVolumes),
         ..ProjectPlan::default()
     }
 }

@@ -49,6 +49,46 @@ impl Merger {
             .map(|it| it.0)
     }
 
+    /// The local paths that have had other contents, and are not edited since the newest generation.
+    pub fn revised<'a>(&self, request: &'a CompareFiles) -> impl Iterator<Item = &'a String> {
+        request.files.iter().filter_map(move |(path, local)| {
+            let has_history = self
+                .0
+                .files
+                .get(path)
+                .is_some_and(|it| it.versions.len() > 1);
+            let is_edited = self.at(path, self.0.generation) != *local || overwrites(request, path);
+            (has_history && !is_edited).then_some(path)
+        })
+    }
+
+    /// As [`Merger::merge`], for a volume that started with the files of any generation. `volume` has the revised paths too. A
+    /// file that equals a recorded version has no writes of a task.
+    pub fn merge_seeded(&mut self, request: &CompareFiles, mut volume: Listing) -> FileComparison {
+        let is_recorded = |path: &String, found: Fingerprint| {
+            let mut versions = self
+                .0
+                .files
+                .get(path)
+                .into_iter()
+                .flat_map(|it| it.versions.values());
+            found != Fingerprint::DIRECTORY
+                && versions.any(|it| found.has_contents_of(Fingerprint(*it)))
+        };
+        for path in self.revised(request) {
+            if volume.get(path).is_some_and(|it| !is_recorded(path, *it)) {
+                volume.remove(path);
+            }
+        }
+        let mut request = request.clone();
+        let unwritten = volume
+            .iter()
+            .filter(|(path, it)| is_recorded(path, **it) && request.files.contains_key(*path));
+        let unwritten = Vec::from_iter(unwritten.map(|it| it.0.clone()));
+        request.overwrite.extend(unwritten);
+        self.merge(&request, self.0.generation, volume)
+    }
+
     /// The recorded paths that the local directory lacks.
     pub fn removed<'a>(&'a self, local: &Listing) -> impl Iterator<Item = &'a String> {
         self.0.files.keys().filter(|it| !local.contains_key(*it))
@@ -138,6 +178,32 @@ mod tests {
             (0, 1, 0) => "conflict",
             (0, 0, 1) => "kept",
             _ => panic!("{result:?}"),
+        }
+    }
+
+    #[test]
+    fn a_seeded_volume_keeps_its_writes_and_catches_up_after_a_rollback() {
+        for (case, local, volume, expected) in [
+            ("a write", 20, 40, (0, 0)),
+            ("a deletion", 20, 0, (0, 0)),
+            ("an earlier seed", 20, 10, (1, 0)),
+            ("an edit of an earlier seed", 30, 10, (1, 0)),
+            ("an edit and a write", 30, 40, (0, 1)),
+        ] {
+            let listing = |it| Listing::from([("f".to_owned(), Fingerprint(it))]);
+            let mut baseline = Merger::default();
+            baseline.record(&listing(10));
+            baseline.record(&listing(20));
+            let request = CompareFiles {
+                files: listing(local),
+                ..CompareFiles::default()
+            };
+            let result = baseline.merge_seeded(&request, listing(volume));
+            assert_eq!(
+                (result.send.len(), result.conflicts.len()),
+                expected,
+                "{case}"
+            );
         }
     }
 

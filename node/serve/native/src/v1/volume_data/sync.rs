@@ -245,18 +245,24 @@ async fn compare(
                 copier.send::<Found>(agent, Order::Fingerprints(volume.clone()), Full::new(body))
             };
             let own = find(&[]).await.map_err(|it| it.reply())?.generation;
+            let is_seeded = own == Some(Found::SEEDED);
             // A higher generation is from another baseline, such as one that a restore of the cluster has discarded.
-            let since = Some(own.unwrap_or(baseline.0.generation))
+            let since = Some(own.filter(|_| !is_seeded).unwrap_or(baseline.0.generation))
                 .filter(|it| *it <= baseline.0.generation)
                 .unwrap_or(0);
             let paths = Vec::from_iter(
                 baseline
                     .edited(request, since)
                     .chain(baseline.removed(&request.files))
+                    .chain(baseline.revised(request).filter(|_| is_seeded))
                     .cloned(),
             );
             let found = find(&paths).await.map_err(|it| it.reply())?.files;
-            baseline.merge(request, since, paths.into_iter().zip(found).collect())
+            let found = paths.into_iter().zip(found).collect();
+            match is_seeded {
+                true => baseline.merge_seeded(request, found),
+                false => baseline.merge(request, since, found),
+            }
         }
         Err(why) => {
             if let Some(path) = baseline
