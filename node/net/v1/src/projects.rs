@@ -28,6 +28,8 @@ pub struct ProjectRequest {
     pub earlier: BTreeMap<String, Keys>,
     /// Whether unchanged services get Docker's rules too.
     pub docker_rules: bool,
+    /// Whether the instances are replaced even if the definitions are unchanged.
+    pub restart: bool,
     /// Whether the tags of all images are resolved again.
     pub pull: bool,
     /// The ids of the project's other services, which are no orphans: those of disabled profiles, for example.

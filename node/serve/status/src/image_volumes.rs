@@ -1,4 +1,4 @@
-//! Finds the running Compose services whose image has a `VOLUME` that no volume keeps.
+//! Finds the running single instances whose image has a `VOLUME` that no volume keeps.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,6 +6,7 @@ use std::path::Path;
 use shoal_api::container::Settings;
 use shoal_api::image::{DaemonOptions, Rules};
 use shoal_api::{AgentId, Feature, ServiceId};
+use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::services::ServiceRow;
 use shoal_client::copy::Inspection;
 use shoal_master::State;
@@ -15,7 +16,7 @@ use shoal_workload::{KeyError, compile};
 /// The `VOLUME` directories of running images, by agent and image name.
 pub type ImageVolumes = BTreeMap<(AgentId, String), Vec<String>>;
 
-/// The images of a single Compose instance that has started, with its agent.
+/// The images of a single instance of a native or Compose service that has started, with its agent.
 pub fn running(state: &State, row: &ServiceRow) -> Vec<(AgentId, Inspection)> {
     let spec = &row.spec;
     let all = spec
@@ -23,11 +24,14 @@ pub fn running(state: &State, row: &ServiceRow) -> Vec<(AgentId, Inspection)> {
         .iter()
         .map(|it| (&it.task, &it.demands))
         .chain([(&spec.task, &spec.demands)]);
+    let is_native = state.level().supports(Feature::Rules6)
+        && spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes());
     let all = all
         .filter(|_| spec.instances == 1)
         .filter_map(|(task, demands)| {
             let image = task.image.as_ref()?;
-            let settings = Some(Settings::among(demands)).filter(|it| it.image_environment)?;
+            let settings =
+                Some(Settings::among(demands)).filter(|it| it.image_environment || is_native)?;
             let current = state
                 .services
                 .instances_of(row.number)
@@ -58,7 +62,7 @@ pub(crate) fn at_risk(
     state: &State,
     id: &ServiceId,
     row: &ServiceRow,
-) -> Option<(String, &'static str)> {
+) -> Option<(String, String)> {
     running(state, row).into_iter().find_map(|(agent, Inspection { image, .. })| {
         let declared = known.get(&(agent, image.name.to_string())).cloned();
         let is_old = state.level().supports(Feature::DockerRules) && !state.offers.agent(agent)?.info.supports(Feature::DockerRules);
@@ -68,7 +72,7 @@ pub(crate) fn at_risk(
         let service = Service::stored(&row.spec.definition)?;
         let Some(declared) = declared else {
             let why = format!("{id} runs on an agent that is too old to keep the VOLUME directories of its image, if it has any");
-            return Some((why, "shoal upgrade status"));
+            return Some((why, "shoal upgrade status".to_owned()));
         };
         let paths = containers(&service).into_values().find_map(|own| {
             own.image.as_ref().filter(|it| it.0.name.split('@').next() == image.name.split('@').next() && it.0.keep_volumes != Some(false))?;
@@ -76,9 +80,10 @@ pub(crate) fn at_risk(
             Some(Vec::from_iter(open.map(String::as_str)).join(", ")).filter(|it| !it.is_empty())
         })?;
         let next = match (state.level().supports(Feature::DockerRules), has_docker_rules(&service)) {
-            (false, _) => "shoal upgrade finalize",
-            (true, false) => "shoal apply --docker-rules FILE",
-            (true, true) => "shoal apply FILE",
+            (false, _) => "shoal upgrade finalize".to_owned(),
+            (true, false) if service.images().all(|it| !it.docker_defaults) => format!("shoal restart {id}"),
+            (true, false) => "shoal apply --docker-rules FILE".to_owned(),
+            (true, true) => "shoal apply FILE".to_owned(),
         };
         let why = format!("{id} has no volume for its image's VOLUME {paths:.300}, so that data is lost when its task is replaced");
         obstacle(id.as_str(), &service).is_none().then_some((why, next))

@@ -491,15 +491,15 @@ fn an_instance_stays_with_its_host_directory_until_its_agent_is_gone() {
 }
 
 #[test]
-fn a_service_from_before_the_upgrade_migrates_and_leaves_its_directory() {
+fn a_service_from_before_the_upgrade_stays_with_its_directory() {
     let mut fleet = Fleet::of(Cluster::upgraded_from("0.4.0"), &["a"]);
     fleet.deploy("/web", on_directory());
     fleet.join("b");
     fleet.ask(Request::FinalizeUpgrade);
-    fleet.drain(0, 600, false);
     fleet.run(10);
-    assert_eq!(fleet.healthy(), [0, 1]);
-    let (services, id) = (&fleet.state().services, ServiceId::new("/web").unwrap());
-    let left = services.left_directories(&id);
-    assert!(left.iter().map(|it| it.from).eq([fleet.agents[0].0]));
+    assert_eq!(fleet.healthy(), [1, 0]);
+    fleet.drain(0, 600, false);
+    fleet.run(30);
+    assert!(fleet.is_drained(0) && fleet.unmoved(0)[0].contains("/srv/db"));
+    assert_eq!(fleet.healthy(), [0, 0]);
 }

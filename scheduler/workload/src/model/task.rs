@@ -114,7 +114,7 @@ table! {
         pub non_root: bool,
         /// The variant of the image, such as `"linux/arm64"`. Default: that of the agent.
         pub platform: Option<String>,
-        /// With `docker_rules`, whether `shoal apply` gives a single instance an anonymous volume for each `VOLUME` of
+        /// Whether `shoal apply` gives a single instance an anonymous volume for each `VOLUME` of
         /// the image. Such a volume pins the service to its agent. Default: true.
         pub keep_volumes: Option<bool>,
         /// What an agent found in the image when it was applied with `docker_rules`. It does not affect the tasks.

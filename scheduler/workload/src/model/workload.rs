@@ -204,7 +204,7 @@ container! {
         /// What happens to an instance whose agent is unreachable.
         pub unreachable: Unreachable,
         /// Whether a single instance stays on the agent that has its writable host directories. A change restarts nothing.
-        /// Default: false, but true for a Compose service.
+        /// Default: true.
         pub stay_on_agent: Option<bool>,
         /// Whether a Compose service in the host's network prefers the agent of its project's other such services. A change
         /// restarts nothing. Default: true.

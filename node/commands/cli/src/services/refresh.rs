@@ -1,4 +1,5 @@
-//! The restart of a service with `pull = "always"`, which deploys the newest build of its tag.
+//! The restarts that are updates: one deploys the newest build of a tag with `pull = "always"`, and one gives a native
+//! service the volumes of its image.
 
 use serde_json::{Value, json};
 use shoal_client::client::Client;
@@ -9,12 +10,12 @@ use shoal_v1::projects::{self, ProjectPlan, ProjectRequest};
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_v1::warning::Severity;
 use shoal_workload::Workload;
-use shoal_workload::model::Pull;
+use shoal_workload::model::{Pull, Service};
 
 use crate::output::{report, warn};
 use crate::response::{found, parse, to_json};
 
-/// Starts an update if a recorded tag has moved, and returns its JSON output.
+/// Starts an update if a recorded tag has moved or a volume is missing, and returns its JSON output.
 pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Value>, Failure> {
     // The restart reports why a service cannot be read.
     let stored = client
@@ -22,15 +23,20 @@ pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Va
         .and_then(parse::<StoredDefinition>);
     let service = stored.ok().and_then(|it| it.native);
     let Some(service) = service.filter(|it| {
-        it.images()
-            .any(|it| it.is_pinnable() && it.pull == Some(Pull::Always))
+        let may_gain_volumes = it.project.is_none() && it.count() == 1;
+        it.images().any(|it| {
+            (it.is_pinnable() && it.pull == Some(Pull::Always))
+                || (may_gain_volumes && !it.docker_rules)
+        })
     }) else {
         return Ok(None);
     };
+    let deployed = service.clone();
     let (mut workload, mut request) = (
         Workload::Service(Box::new(service)),
         ProjectRequest::default(),
     );
+    request.restart = true;
     request.add(
         id.to_owned(),
         projects::keys(&workload, None).unwrap_or_default(),
@@ -45,7 +51,20 @@ pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Va
             format!("restarting the recorded build: {}", why.message),
         );
     }
-    if plan.moved.is_empty() || !plan.refusals.is_empty() {
+    let added = plan
+        .additions
+        .get(id)
+        .and_then(|it| projects::completed(&deployed, it).ok());
+    let mounts = |own: &Service| {
+        own.volumes.len()
+            + own
+                .sidecars
+                .values()
+                .map(|it| it.volumes.len())
+                .sum::<usize>()
+    };
+    let gains_volumes = added.is_some_and(|it| mounts(&it) > mounts(&deployed));
+    if (plan.moved.is_empty() && !gains_volumes) || !plan.refusals.is_empty() {
         return Ok(None);
     }
     report(plan.reported(Severity::Note));

@@ -16,13 +16,8 @@ pub(super) fn data_at_risk(inspector: &Inspector<'_>) -> impl Iterator<Item = Pr
     inspector.services().filter_map(move |(id, row)| {
         let (why, next) = at_risk(&inspector.observed.image_volumes, state, id, row)?;
         Some(
-            problem(
-                Severity::Warning,
-                conditions::DATA_AT_RISK,
-                why,
-                next.to_owned(),
-            )
-            .about(Object::service(id)),
+            problem(Severity::Warning, conditions::DATA_AT_RISK, why, next)
+                .about(Object::service(id)),
         )
     })
 }

@@ -1,6 +1,6 @@
 //! Derives the keys that a service gets from its images: anonymous volumes, and `non_root`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use shoal_status::image_volumes::{
@@ -11,8 +11,9 @@ use shoal_v1::warning::{Code, Severity, Warning};
 use shoal_workload::compile;
 use shoal_workload::model::{Container, Image, Inspected, Pid, Service, Volume};
 
-use super::inspect::{Answer, Answers, Version};
-use super::subject::{Subject, containers, split};
+use super::inspect::{Answers, Version};
+use super::native::{NativeVolumes, is_native};
+use super::subject::{Subject, containers, is_single, split};
 use crate::limits::ANONYMOUS_NAME_BYTES;
 
 /// Where release 0.3.0 gave some database images a volume, whatever they declare.
@@ -30,8 +31,13 @@ struct Change<'a> {
     answers: &'a Answers,
 }
 
-/// Adds the keys of a service with Docker's rules to the plan.
-pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectPlan) {
+/// Adds the keys that a service gets from its images to the plan.
+pub(super) fn plan(
+    subject: &Subject<'_>,
+    answers: &Answers,
+    native: NativeVolumes,
+    plan: &mut ProjectPlan,
+) {
     let (id, service) = (subject.id, &subject.wanted.service);
     let deployed = subject
         .deployed
@@ -43,7 +49,7 @@ pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectP
             .image
             .as_ref()
             .map(|it| &it.0)
-            .filter(|it| it.docker_rules)
+            .filter(|it| it.docker_rules || (native != NativeVolumes::None && is_native(it)))
         else {
             continue;
         };
@@ -55,6 +61,10 @@ pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectP
             old: deployed.get(sidecar),
             answers,
         };
+        if !image.docker_rules {
+            all.extend(change.native(native, (obstacle.as_deref(), is_single(service)), plan));
+            continue;
+        }
         let inspected = change.inspected();
         let keeps = image.keep_volumes != Some(false);
         let declared = inspected
@@ -79,37 +89,6 @@ pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectP
         });
     }
     plan.additions.insert(id.to_owned(), all);
-}
-
-/// Warns of each `VOLUME` that an instance loses without Docker's rules. Docker keeps it across restarts.
-pub(super) fn warn_of_discarded(
-    subject: &Subject<'_>,
-    latest: &BTreeMap<&str, &Answer>,
-    plan: &mut ProjectPlan,
-) {
-    let (id, service) = (subject.id, &subject.wanted.service);
-    for own in containers(service).values() {
-        let image = own.image.as_ref().map(|it| &it.0);
-        let image = image.filter(|it| !it.docker_rules && it.keep_volumes != Some(false));
-        let Some(Ok(found)) = image.and_then(|it| latest.get(it.name.as_str())) else {
-            continue;
-        };
-        let has_mount = |path| {
-            own.volumes
-                .iter()
-                .any(|it| !it.read_only && Path::new(&it.path).starts_with(path))
-        };
-        let open = found.volumes.iter().map(String::as_str);
-        let open = open.filter(|it| !is_mounted(own, it) && !has_mount(*it) && !is_kernel_path(it));
-        let paths = Vec::from_iter(open).join(", ");
-        if !paths.is_empty() {
-            let message = format!(
-                "{id} has no volume for its image's VOLUME {paths:.300}, so every restart erases that data; mount \
-                 a volume there, or accept it with `image.keep_volumes = false`"
-            );
-            plan.add(Warning::new(Code::ImageVolumeDiscarded, message).about_service(id));
-        }
-    }
 }
 
 fn is_root(user: &str) -> bool {
@@ -147,6 +126,36 @@ impl Change<'_> {
             .or(self.image.inspected.as_ref())
     }
 
+    /// The volumes of a container without Docker's rules, if it gets any. Its definition does not record the image.
+    fn native(
+        &self,
+        native: NativeVolumes,
+        (obstacle, is_single): (Option<&str>, bool),
+        plan: &mut ProjectPlan,
+    ) -> Option<ContainerAddition> {
+        let found = self.inspected().or_else(|| self.running());
+        let found = found.filter(|_| native == NativeVolumes::Added);
+        let volumes = self.volumes(found.map(|it| &it.volumes[..]), true);
+        match obstacle.zip(volumes.first()).filter(|_| is_single) {
+            Some((why, Volume { path, .. })) => {
+                let message = format!(
+                    "{}: every restart would erase its image's VOLUME {path}, because {why}; remove that key, or to \
+                     discard the data, set `image.keep_volumes = false`",
+                    self.id
+                );
+                plan.add(
+                    Warning::refusal(Code::ImageVolumeDiscarded, message).about_service(self.id),
+                );
+            }
+            None => self.explain(&volumes, obstacle, plan),
+        }
+        (obstacle.is_none() && !volumes.is_empty()).then(|| ContainerAddition {
+            sidecar: self.sidecar.clone(),
+            volumes,
+            ..ContainerAddition::default()
+        })
+    }
+
     /// The properties of the deployed image.
     fn running(&self) -> Option<&Inspected> {
         (self.old_image()?.inspected.as_ref()).or_else(|| self.answer(Version::Running)?.ok())
@@ -157,7 +166,8 @@ impl Change<'_> {
     fn volumes(&self, declared: Option<&[String]>, keeps: bool) -> Vec<Volume> {
         let (mut own, mut added) = (self.own.clone(), Vec::new());
         let old = self.old.map_or(&[][..], |it| &it.volumes);
-        let had_earlier_rules = self.old_image().is_some_and(|it| !it.docker_rules);
+        let had_earlier_rules =
+            self.image.docker_rules && self.old_image().is_some_and(|it| !it.docker_rules);
         for (path, source, was_anonymous) in old
             .iter()
             .filter_map(|it| Some((&it.path, it.source.as_ref()?, it.anonymous)))
@@ -228,6 +238,10 @@ impl Change<'_> {
         if paths.is_empty() {
             return;
         }
+        let opt_out = match self.image.docker_rules {
+            true => OPT_OUT,
+            false => "set `image.keep_volumes = false`",
+        };
         let (code, message) = match obstacle {
             Some(why) => (
                 Code::ImageVolumeDiscarded,
@@ -238,7 +252,7 @@ impl Change<'_> {
             None => (
                 Code::ImageVolumeKept,
                 format!(
-                    "{id} keeps its image's VOLUME {paths} in an anonymous volume, which pins it to one agent; to discard that data at each update, {OPT_OUT}"
+                    "{id} keeps its image's VOLUME {paths} in an anonymous volume, which pins it to one agent; to discard that data at each update, {opt_out}"
                 ),
             ),
         };

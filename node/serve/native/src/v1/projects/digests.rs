@@ -92,15 +92,6 @@ impl Resolver {
         }
     }
 
-    /// Whether a new image that is never resolved must be inspected, to warn of its `VOLUME` paths.
-    pub fn needs_volumes(&self, service: &Service, image: &Image) -> bool {
-        let is_resolved = service
-            .images()
-            .any(|it| it.name == image.name && it.is_pinnable());
-        let is_handled = image.docker_rules || image.keep_volumes == Some(false);
-        !(self.is_disabled || is_resolved || is_handled || self.deployed.contains_key(&image.name))
-    }
-
     fn recorded(&self, image: &Image) -> Option<&ImageDigest> {
         self.deployed
             .get(&image.name)?

@@ -26,6 +26,7 @@ use super::super::apply::may_deploy;
 use super::super::copy::Copier;
 use super::super::images::records::{ImageRecord, id_in};
 use super::digests::{Need, Resolver};
+use super::native::NativeVolumes;
 use super::rules::Rules as ContainerRules;
 use super::subject::{Subject, containers};
 use crate::limits::{
@@ -100,9 +101,14 @@ impl<'a> Inspections<'a> {
         }
     }
 
-    /// Adds the tags to resolve. Under Docker's rules, also adds the images that the service will run, and those of its
+    /// Adds the tags to resolve. If the service can gain volumes, also adds the images that it will run, and those of its
     /// running instance that were never inspected.
-    pub fn add(&mut self, subject: &Subject<'a>, rules: ContainerRules, resolver: &Resolver) {
+    pub fn add(
+        &mut self,
+        subject: &Subject<'a>,
+        (rules, native): (ContainerRules, NativeVolumes),
+        resolver: &Resolver,
+    ) {
         if may_deploy(self.api, self.caller)
             .and_then(|()| self.caller.may_change(subject.id))
             .is_err()
@@ -110,7 +116,8 @@ impl<'a> Inspections<'a> {
             return;
         }
         let wanted = &subject.wanted.service;
-        let needs_images = rules.needs_images() && wanted.images().any(|it| it.docker_rules);
+        let needs_images = native.needs_images()
+            || (rules.needs_images() && wanted.images().any(|it| it.docker_rules));
         let running = subject.running().map(|it| (Version::Running, it));
         let inspected = running
             .into_iter()
@@ -124,9 +131,6 @@ impl<'a> Inspections<'a> {
                 let (need, mut inspection) = (resolver.need(&image), inspection(service, &image));
                 match version {
                     Version::Running if image.inspected.is_some() => continue,
-                    Version::Latest if resolver.needs_volumes(service, &image) => {
-                        inspection.image.fresh = false
-                    }
                     Version::Latest if need == Need::Nothing => continue,
                     Version::Latest => {
                         (inspection.resolves, inspection.image.fresh) = (true, need == Need::Pull)

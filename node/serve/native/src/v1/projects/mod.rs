@@ -8,6 +8,7 @@ pub(super) mod at_risk;
 mod digests;
 mod host_pid;
 mod inspect;
+mod native;
 mod nfs;
 mod notes;
 mod old_client;
@@ -35,6 +36,7 @@ use shoal_workload::Workload;
 use self::digests::Resolver;
 pub use self::inspect::Freshness;
 use self::inspect::Inspections;
+use self::native::NativeVolumes;
 pub use self::old_client::OldClient;
 pub use self::orphans::written_storage;
 use self::rules::Rules;
@@ -125,13 +127,13 @@ pub fn plan(
     let mut resolvers = Vec::new();
     for (subject, rules) in subjects.iter().zip(&rules) {
         let resolver = Resolver::new(state, subject, *rules, request);
-        inspections.add(subject, *rules, &resolver);
-        resolvers.push(resolver);
+        let native = NativeVolumes::of(subject, *rules, state.level(), request);
+        inspections.add(subject, (*rules, native), &resolver);
+        resolvers.push((resolver, native));
     }
     tokio::runtime::Handle::current().block_on(inspections.run(master, freshness));
-    for ((subject, rules), resolver) in subjects.iter().zip(&rules).zip(resolvers) {
+    for ((subject, rules), (resolver, native)) in subjects.iter().zip(&rules).zip(resolvers) {
         let latest = inspections.latest(subject.id);
-        additions::warn_of_discarded(subject, &latest, &mut plan);
         let moved = resolver.plan(subject.id, &subject.wanted.service, &latest, &mut plan);
         let architectures = |name: &str| inspections.architectures(name);
         resolver.plan_fixed(
@@ -141,8 +143,9 @@ pub fn plan(
             &mut plan,
         );
         let found = inspections.results(subject.id, &moved);
+        let native = native.settled(plan.moved.contains(subject.id));
         match rules {
-            Rules::Docker => additions::plan(subject, &found, &mut plan),
+            Rules::Docker => additions::plan(subject, &found, native, &mut plan),
             Rules::OldAgent => plan_for_old_agent(subject, &found, &mut plan),
             Rules::Unchanged | Rules::NotFinalized => plan.earlier.push(subject.id.to_owned()),
         }

@@ -66,7 +66,7 @@ fn unavailable() -> Answers {
 
 fn planned(subject: &Subject<'_>, answers: &Answers) -> (Definition, ProjectPlan) {
     let mut plan = ProjectPlan::default();
-    additions::plan(subject, answers, &mut plan);
+    additions::plan(subject, answers, NativeVolumes::None, &mut plan);
     let service = additions::result(subject, &plan);
     shoal_workload::compile::service(subject.id, &service).unwrap();
     (
@@ -248,45 +248,52 @@ fn an_orphan_conflicts_with_a_new_writer_of_its_volume() {
     }
 }
 
+/// The result and the plan for a native service whose image has the `VOLUME` /data.
+fn native(keys: Value, deployed: Option<&Definition>, restart: bool) -> (Definition, ProjectPlan) {
+    let mut own = subject(json!({}), deployed);
+    (own.wanted, own.earlier) = (definition("confined", keys), None);
+    let request = ProjectRequest {
+        restart,
+        ..ProjectRequest::default()
+    };
+    let native = NativeVolumes::of(&own, Rules::Docker, FormatLevel::NEWEST, &request);
+    let (image, mut plan) = (answers(Version::Wanted, &["/data"]), ProjectPlan::default());
+    additions::plan(&own, &image, native, &mut plan);
+    let (service, sites) = (additions::result(&own, &plan), None);
+    (Definition { service, sites }, plan)
+}
+
 #[test]
-fn an_unmounted_volume_has_a_warning_without_dockers_rules() {
-    let answer = Ok(shoal_client::copy::InspectedImage {
-        volumes: vec!["/data".to_owned()],
-        ..Default::default()
-    });
-    let mount = |path: &str| earlier(json!({ "volumes": [{ "path": path, "source": "own" }] }));
-    for (wanted, warns) in [
-        (earlier(json!({})), true),
-        (mount("/other"), true),
-        (mount("/data"), false),
-        (mount("/data/db"), false),
+fn a_native_single_instance_keeps_its_images_volume_or_is_refused() {
+    for (keys, expected, refusals) in [
+        (json!({}), &["web.data"][..], 0),
         (
-            earlier(json!({ "image": { "keep_volumes": false } })),
-            false,
+            json!({ "volumes": [{ "path": "/data", "source": "own" }] }),
+            &["own"],
+            0,
         ),
-        (earlier(json!({ "instances": 2 })), true),
-        (definition("docker_rules", json!({})), false),
+        (json!({ "image": { "keep_volumes": false } }), &[], 0),
+        (json!({ "instances": 2 }), &[], 0),
+        (json!({ "update": { "surge": "100%" } }), &[], 1),
     ] {
-        let (mut own, mut plan) = (subject(json!({}), None), ProjectPlan::default());
-        own.wanted = wanted;
-        additions::warn_of_discarded(&own, &[("web:1", &answer)].into(), &mut plan);
-        assert_eq!(plan.warnings.concat().contains("VOLUME /data, so"), warns);
+        let (result, plan) = native(keys.clone(), None, false);
+        assert_eq!(sources(&result.service), expected, "{keys}");
+        assert_eq!(plan.refusals.len(), refusals, "{keys}");
     }
 }
 
 #[test]
-fn an_unpinned_image_is_inspected_for_its_volumes() {
-    for (image, is_needed) in [
-        (json!({ "pin": false }), true),
-        (json!({ "pin": false, "keep_volumes": false }), false),
-        (json!({}), false),
-    ] {
-        let service = earlier(json!({ "image": image })).service;
-        let image = service.images().next().unwrap();
-        assert_eq!(
-            Resolver::default().needs_volumes(&service, image),
-            is_needed
-        );
+fn a_deployed_native_service_gains_the_volume_only_when_it_is_replaced() {
+    let (old, edit) = (
+        definition("confined", json!({})),
+        json!({ "env": { "A": "1" } }),
+    );
+    assert_eq!(native(json!({}), Some(&old), false).0.service, old.service);
+    for (keys, restart) in [(json!({}), true), (edit, false)] {
+        let (new, _) = native(keys.clone(), Some(&old), restart);
+        assert_eq!(sources(&new.service), ["web.data"]);
+        let (again, plan) = native(keys, Some(&new), false);
+        assert_eq!((again.service, plan.notes.len()), (new.service, 0));
     }
 }
 
