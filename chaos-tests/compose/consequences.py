@@ -309,7 +309,7 @@ def drain(trial: Trial) -> None:
         (host,) = trial.healthy().hosts(service)
         trial.change(f"drain {host} {flags}", *codes)
         # Data that a drain leaves behind is at stake in the usual next step.
-        line, originals = f"gone --yes {host}", trial.application.observe().originals
+        line, originals = f"gone --yes {losing(host)}", trial.application.observe().originals
         lost = {name for it in trial.preview(line, set()) if it["code"] == "volumes_lost" for name in names(it, "volume", "service")}
         trial.report(line, differ("data on a drained agent", lost, {DATA[it] for it in DATA if host in originals[it]}))
         trial.cluster.shoal("undrain", host)
@@ -373,12 +373,17 @@ def lose_groups(trial: Trial) -> None:
     trial.lose(",".join(others), others)
 
 
+def losing(agent: str) -> str:
+    """The arguments that remove an agent together with its data."""
+    return f"--accept volumes_lost:{agent} --accept snapshots_lost:{agent} {agent}"
+
+
 def remove(trial: Trial, command: str) -> None:
     """Removes the running machines of both databases."""
     facts = trial.healthy()
     (box,), (host,) = facts.hosts("/till/db"), facts.hosts("/shop/db")
-    trial.change(f"{command} --yes {box}", "volumes_lost", leaves=box)
-    trial.change(f"{command} --yes {host}", "volumes_lost", "service_stops", leaves=host)
+    trial.change(f"{command} --yes {losing(box)}", "volumes_lost", leaves=box)
+    trial.change(f"{command} --yes {losing(host)}", "volumes_lost", "service_stops", leaves=host)
     trial.show("volumes restore shop/db")
     mark = trial.application.marks["/shop/db"]
     until("the snapshot has the data", lambda: trial.application.observe().marks.get("/shop/db") == {mark}, trial.seconds)
@@ -387,7 +392,7 @@ def remove(trial: Trial, command: str) -> None:
 def gone(trial: Trial) -> None:
     remove(trial, "gone")
     (host,) = trial.application.observe().hosts("/shop/files")
-    trial.change(f"gone --yes {host}", "volumes_lost", leaves=host)
+    trial.change(f"gone --yes {losing(host)}", "volumes_lost", leaves=host)
 
 
 def evict(trial: Trial) -> None:
@@ -400,7 +405,7 @@ def gone_dead(trial: Trial) -> None:
     trial.application.power_off([host])
     time.sleep(OUTAGE_SECONDS)
     until("the cache and the proxy run", lambda: {"/shop/cache", "/shop/proxy"} <= trial.application.processes().keys())
-    trial.change(f"gone --yes {host}", "volumes_lost", "instances_move", leaves=host)
+    trial.change(f"gone --yes {losing(host)}", "volumes_lost", "instances_move", leaves=host)
 
 
 STEPS = [apply, scale, rollback, stop, volumes, secrets, ingress, drain, prefix, lose_hosts, lose_boxes, lose_groups]

@@ -41,8 +41,14 @@ const COMMANDS: [(&str, Option<&str>); 15] = [
     ("stop shop/db", Some("connection_broken")),
     ("stop -v shop", Some("volumes_lost")),
     ("drain agent1", Some("connection_broken")),
-    ("gone agent1", Some("volumes_lost")),
-    ("cluster evict agent1", Some("volumes_lost")),
+    (
+        "gone --accept volumes_lost:agent1 agent1",
+        Some("volumes_lost"),
+    ),
+    (
+        "cluster evict --accept volumes_lost:agent1 agent1",
+        Some("volumes_lost"),
+    ),
     ("volumes remove left", Some("volumes_lost")),
     ("secret delete --force shop/key", Some("secret_missing")),
     ("ingress enable", None),

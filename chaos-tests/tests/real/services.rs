@@ -233,7 +233,7 @@ fn a_pod_comes_back_to_its_volume(cluster: &Cluster) {
             format!("it has another one: {next}")
         })
     });
-    cluster.run(&["stop", "--wait", "/kept"]);
+    cluster.run(&["stop", "-v", "--wait", "/kept"]);
 }
 
 /// A volume keeps its data across instances, until the service is removed.
@@ -274,7 +274,7 @@ fn an_instance_comes_back_to_its_volume(cluster: &Cluster) {
         wrote(&next, "here\nhere\n")
     });
     assert_eq!(volume(), kept);
-    cluster.run(&["stop", "--wait", "/db"]);
+    cluster.run(&["stop", "-v", "--wait", "/db"]);
     until("nothing is left of it", seconds(60), || {
         let volumes = cluster.run(&["volumes", "list", "-o", "json"]);
         let volumes: Value = serde_json::from_str(&volumes).expect("it is JSON");

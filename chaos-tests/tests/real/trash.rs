@@ -36,7 +36,7 @@ fn a_move_survives_an_agent_crash_and_the_entry_is_restored_on_another_agent() {
     // The request to move the volume is lost with the process.
     let agent = cluster.having("agent").remove(0);
     agent.pid.signal(Signal::STOP);
-    cluster.run(&["stop", "/db"]);
+    cluster.run(&["stop", "-v", "/db"]);
     agent.pid.signal(Signal::KILL);
     let entries = until("both volumes are in the trash", seconds(90), || {
         let entries = document(&cluster, &["trash", "list"])["entries"].take();

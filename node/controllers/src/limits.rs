@@ -174,6 +174,8 @@ pub const SNAPSHOT_HOLDER_AWAY: Duration = Duration::from_secs(30);
 pub const INVENTORY_SNAPSHOTS: usize = 2_000;
 /// Bytes in the inventory of one agent, and in the records that it adds. More: masters refuse and count it. Ours.
 pub const INVENTORY_BYTES: usize = 1 << 20;
+/// Volumes that an agent reports after a restore. More: the others are recovered only if their tasks run. Ours.
+pub const INVENTORY_VOLUMES: usize = 2_000;
 /// Bytes in the notices of one kind from one agent. The others appear when these are resolved. Ours.
 pub const INVENTORY_NOTICE_BYTES: usize = 16 << 10;
 /// How often an agent checks its inventory for changes, and the least time between its reports. Ours.

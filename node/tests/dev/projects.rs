@@ -102,7 +102,6 @@ fn a_project_is_changed_as_a_whole() {
 }
 
 fn stop_with_volumes(dev: &Cluster, file: &str) {
-    assert_eq!(dev.output(&["stop", "-v", "reader"]).status.code(), Some(2));
     let left = || {
         let volumes = dev.json(&["volumes", "list"]);
         let all = volumes["named_volumes"].as_array().unwrap().iter();
@@ -119,5 +118,7 @@ fn stop_with_volumes(dev: &Cluster, file: &str) {
     );
     dev.run(&["apply", "-f", file, "--wait"]);
     dev.run(&["stop", "-v", "--directories", "shop"]);
+    assert_eq!(left(), json!(["/shop/kept", "/shop/shared"]));
+    dev.run(&["stop", "-v", "--wait", "reader"]);
     assert_eq!(left(), json!(["/shop/kept", "/shop/shared"]));
 }

@@ -188,3 +188,5 @@ pub const INDEXES_NAMED: usize = 10;
 pub const HOST_DIRECTORIES: usize = 100_000;
 /// Removed services whose host directories are remembered. More: the one that was removed first is forgotten.
 pub const REMOVED_DIRECTORY_OWNERS: usize = 10_000;
+/// Stopped services whose sized volumes are kept. More: the removal of a further one is refused.
+pub const STOPPED_SERVICES: usize = 10_000;

@@ -106,6 +106,9 @@ impl Workload {
         let rng = &mut self.rng;
         if self.phase == Phase::Removing {
             // A rollout removes its own services.
+            if let Some((id, _)) = services.volumes.stopped.iter().next() {
+                return Some(ServicesCommand::DiscardStopped(id.clone()));
+            }
             let (id, row) = services
                 .services()
                 .find(|(id, _)| !is_member(id.as_str()))?;
@@ -117,6 +120,12 @@ impl Workload {
             combines || !(is_cache || spec.named_volumes().next().is_some())
         });
         if let Some((id, spec)) = all.find(|(id, _)| services.service(id).is_none()) {
+            if let Some(stopped) = services.volumes.stopped.get(id) {
+                return Some(match rng.chance(200) {
+                    true => ServicesCommand::DiscardStopped(id.clone()),
+                    false => change(id, None, Wanted::Spec(Box::new((*stopped.spec).clone()))),
+                });
+            }
             let mut spec = spec.clone();
             if combines && self.toggles_sidecars {
                 whole::join_network(id, &mut spec);
@@ -134,6 +143,9 @@ impl Workload {
         let mut spec = ServiceSpec::clone(&row.spec);
         match rng.below(20) {
             0 => return Some(change(id, Some(row), Wanted::Nothing)),
+            1 if spec.is_resident() => {
+                return Some(change(id, Some(row), Wanted::stopping_at(level, &spec)));
+            }
             1..8 => return Some(kill(rng, services, row)),
             8..14 if spec.kind == ServiceKind::Counted => spec.instances = 1 + rng.below(4) as u32,
             14..16 if combines && self.toggles_sidecars && spec.is_resident() => {

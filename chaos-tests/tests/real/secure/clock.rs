@@ -36,7 +36,7 @@ fn populate(cluster: &SecureCluster) {
     let file = cluster.path("all.toml");
     fs::write(&file, spec).unwrap();
     cluster.run(&["apply", "--wait", file.to_str().unwrap()]);
-    cluster.run(&["stop", "--wait", "/db"]);
+    cluster.run(&["stop", "-v", "--wait", "/db"]);
     cluster.run(&["token", "create", "ci", "--role=viewer"]);
     let context = cluster.path("root.toml");
     let flag = format!("--context-file={}", context.display());

@@ -1,28 +1,29 @@
 //! Records which volumes exist on an agent, so that a missing one is never mistaken for a new one.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use prost::Message;
 use shoal_client::copy::Failure;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::tree::if_present;
 
-/// Relative to the agent's data directory. It is outside `volumes`, which can be a disk that is not mounted.
-const DIRECTORY: &str = "known-volumes";
-
-/// One empty file for each volume, from before its first use until its removal.
+/// One file for each volume, from before its first use until its removal. It is empty, or has the volume's description.
 ///
 /// Methods take the volume's directory, `…/ID/NUMBER`, and block on the disk.
 #[derive(Clone, Debug)]
 pub struct KnownVolumes(PathBuf);
 
 impl KnownVolumes {
+    /// Relative to the agent's data directory. It is outside `volumes`, which can be a disk that is not mounted.
+    pub const DIRECTORY: &str = "known-volumes";
+
     /// The records of the agent with this data directory.
     pub fn new(data: &Path) -> KnownVolumes {
-        KnownVolumes(data.join(DIRECTORY))
+        KnownVolumes(data.join(Self::DIRECTORY))
     }
 
     /// Only the id and the number count, so the data directory can move.
@@ -48,6 +49,34 @@ impl KnownVolumes {
         fs::create_dir_all(&self.0)?;
         File::create(marker)?.sync_all()?;
         shoal_durable::sync_path(&self.0)
+    }
+
+    /// Stores the description of a recorded volume durably. Repeating it writes nothing.
+    ///
+    /// # Errors
+    /// Disk IO failed.
+    pub fn describe(&self, volume: &Path, description: &impl Message) -> io::Result<()> {
+        let (marker, bytes) = (self.marker(volume), description.encode_to_vec());
+        if if_present(fs::read(&marker))?.is_none_or(|it| it == bytes) {
+            return Ok(());
+        }
+        let mut file = File::options().write(true).open(marker)?;
+        file.write_all(&bytes)?;
+        file.set_len(bytes.len() as u64)?;
+        file.sync_all()
+    }
+
+    /// The descriptions that are intact.
+    ///
+    /// # Errors
+    /// Disk IO failed.
+    pub fn descriptions<T: Message + Default>(&self) -> io::Result<Vec<T>> {
+        let mut all = Vec::new();
+        for marker in if_present(fs::read_dir(&self.0))?.into_iter().flatten() {
+            let bytes = if_present(fs::read(marker?.path()))?.filter(|it| !it.is_empty());
+            all.extend(bytes.and_then(|it| T::decode(&it[..]).ok()));
+        }
+        Ok(all)
     }
 
     /// Forgets a volume durably.

@@ -157,7 +157,10 @@ impl<A: Admission> Controller for ProjectOperations<A> {
                 round.effects.push(Effect::Advanced(operation));
             }
             Purpose::Remove(task) => {
-                if let Answer::Refused(Refused::Service(why)) = answer {
+                // A repeated request finds no stopped service.
+                if let Answer::Refused(Refused::Service(why)) = answer
+                    && !matches!(why, shoal_api::ServiceRefusal::NotFound(_))
+                {
                     self.results.insert(task, Some(Err(why.to_string())));
                 }
             }
@@ -304,16 +307,15 @@ impl<A: Admission> ProjectOperations<A> {
         change: &Change,
     ) -> Option<Result<(), String>> {
         let task = (id, change.name.clone());
-        if change.action() == Action::Remove
-            && round
-                .view
-                .state
-                .services
-                .volumes
-                .named
-                .get(&change.name)
-                .is_none()
-        {
+        let (volumes, sized) = (&round.view.state.services.volumes, change.sized_volumes());
+        let is_gone = match &sized {
+            Some(id) => volumes
+                .stopped
+                .get(id)
+                .is_none_or(|it| it.number != change.known),
+            None => volumes.named.get(&change.name).is_none(),
+        };
+        if change.action() == Action::Remove && is_gone {
             return Some(Ok(()));
         }
         if let Some(result) = self.results.get(&task) {
@@ -322,8 +324,9 @@ impl<A: Admission> ProjectOperations<A> {
         if change.action() == Action::Remove {
             // Send a separate request: in a batch, the ledger would not check if the volume is in
             // use.
+            let named = || ServicesCommand::RemoveVolume(change.name.clone());
             let request =
-                Request::ChangeServices(ServicesCommand::RemoveVolume(change.name.clone()));
+                Request::ChangeServices(sized.map_or_else(named, ServicesCommand::DiscardStopped));
             round.requests.push_back((request, Purpose::Remove(task)));
         } else {
             self.results.insert(task.clone(), None);

@@ -160,6 +160,21 @@ impl Change {
             .filter(|_| self.kind() == Kind::Service && !self.has_sites)
     }
 
+    /// The removal of the sized volumes of a service, once it has stopped. `number` is that of the service.
+    pub fn of_sized_volumes(id: &ServiceId, number: u64) -> Change {
+        Change {
+            known: number,
+            ..Change::new(Kind::Volume, id, Action::Remove)
+        }
+    }
+
+    /// The service whose sized volumes it removes.
+    pub fn sized_volumes(&self) -> Option<ServiceId> {
+        let is_sized =
+            self.kind() == Kind::Volume && self.action() == Action::Remove && self.known > 0;
+        ServiceId::new(&self.name).ok().filter(|_| is_sized)
+    }
+
     /// Whether the leader has yet to write to this volume or to remove it.
     pub(super) fn is_open_task(&self) -> bool {
         self.kind() == Kind::Volume && !self.is_unchanged && !self.is_done

@@ -222,8 +222,8 @@ fn follow(
             _ if is_expected => change.known = row.map(|it| it.version),
             // The other request has replaced or removed the instances.
             Wanted::Restart => return Ok(false),
-            Wanted::Nothing if row.is_none() => return Ok(false),
-            Wanted::Nothing | Wanted::Spec(_) | Wanted::Kept(_) => {
+            Wanted::Nothing | Wanted::Stopped if row.is_none() => return Ok(false),
+            Wanted::Nothing | Wanted::Stopped | Wanted::Spec(_) | Wanted::Kept(_) => {
                 return Err(Obstacle::Changed(id.to_string()));
             }
         }

@@ -193,10 +193,13 @@ pub(super) fn outcome(answer: Answer) -> Option<Outcome> {
 pub(super) fn remove(state: &State, kind: Kind, member: &str) -> Next {
     match (kind, ServiceId::new(member), JobName::new(member)) {
         (Kind::Service, Ok(service), _) => {
+            let row = state.services.service(&service);
             let change = ServiceChange {
-                known: state.services.service(&service).map(|row| row.version),
+                known: row.map(|row| row.version),
                 service,
-                wanted: Wanted::Nothing,
+                wanted: row.map_or(Wanted::Nothing, |it| {
+                    Wanted::stopping_at(state.level(), &it.spec)
+                }),
             };
             change_service(state, change)
         }

@@ -123,8 +123,11 @@ fn choose_holder(
         // Spreads the snapshots of different agents over equal candidates.
         let spread = (id.number > source.number, std::cmp::Reverse(id.number));
         let is_elsewhere = row.info.http.host != own.http.host;
+        // A drain usually precedes a reboot, which is not worth a full copy elsewhere.
+        let is_cordoned = (state.offers.orders(*id)).is_some_and(|it| it.drain.is_none());
         (
             is_elsewhere,
+            !is_cordoned,
             Some(*id) == previous,
             row.info.resources.scalar("disk").0.max(1).ilog2(),
             spread,

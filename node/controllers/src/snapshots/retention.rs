@@ -120,7 +120,11 @@ pub fn commit(state: &State, new: Option<&SnapshotRecord>, removed: &[SnapshotRe
     let mut steps = vec![Step::Records(Proto(writes))];
     for subject in subjects {
         let has_snapshots = kept.iter().any(|it| it.covers(&subject));
-        steps.push(Step::Services(set_snapshotted(&subject, has_snapshots)));
+        // Only an operator gives up a lost volume.
+        let mut lost = state.services.volumes.transfers.lost();
+        if has_snapshots || lost.all(|it| it != subject) {
+            steps.push(Step::Services(set_snapshotted(&subject, has_snapshots)));
+        }
     }
     Request::Batch(steps)
 }

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_api::Terms;
 
 /// `GET` returns a [`Listing`]. The parameters `service` and `agent` filter it.
 pub const PATH: &str = "/shoal/v1/trash";
@@ -12,7 +13,7 @@ pub const PREVIEW_PATH: &str = "/shoal/v1/trash/preview";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "TrashEntry")]
 pub struct Entry {
-    /// Random, and unique in the cluster.
+    /// Unique in the cluster.
     pub id: String,
     /// The service or pod that owned the volume.
     pub service: String,
@@ -45,6 +46,17 @@ pub struct Entry {
 impl Entry {
     /// The expiry of an entry that only a user purges. Released command lines can print it as a date.
     pub const NEVER: u64 = 4_294_967_295;
+
+    /// The id of the entry that the removal of a volume creates, so that a remedy can name it beforehand.
+    pub fn id_of(volume: &Terms) -> Option<String> {
+        let volume = volume.volume()?;
+        let bytes = volume.id.bytes().chain(volume.created.to_le_bytes());
+        // FNV-1a, folded to 48 bits.
+        let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+        });
+        Some(format!("{:012x}", (hash >> 48) ^ (hash & 0xffff_ffff_ffff)))
+    }
 
     /// Converts an agent's entry to that of the API. Released command lines reject a reason that they do not know.
     pub fn publish(&mut self) {
@@ -119,7 +131,7 @@ pub struct Installed {
     pub replaced: Option<String>,
 }
 
-/// What removing a service would do to its volumes.
+/// What removing a service together with its sized volumes would do to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RemovalPreview")]
 pub struct Preview {

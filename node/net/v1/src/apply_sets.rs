@@ -49,7 +49,7 @@ pub struct ApplySet {
 pub struct SetMember {
     /// Its kind and name.
     pub object: SetObject,
-    /// Whether its removal would move sized volumes to the trash.
+    /// Always false: pruning keeps sized volumes. The command line of release 0.5.0 requires the field.
     pub sized_volumes: bool,
     /// Whether it has `sites`, and is already being removed from them.
     pub removing: bool,
@@ -84,7 +84,7 @@ pub struct Prune {
     pub objects: Vec<SetObject>,
     /// Cancel the deployments in progress for the same services.
     pub force: bool,
-    /// Also remove a service with sized volumes, or with a protected route that an open one would then serve.
+    /// Also remove a service with a protected route that an open one would then serve.
     pub force_prune: bool,
 }
 

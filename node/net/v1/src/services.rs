@@ -91,7 +91,18 @@ pub struct ScaleService {
     pub force: bool,
 }
 
-/// A request to restart a service, or to remove a service or a group.
+/// A request to remove a service or a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StopService {
+    /// Whether to cancel a deployment in progress.
+    pub force: bool,
+    /// Whether the sized volumes move to the trash. Otherwise the next service with the same id uses them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub volumes: bool,
+}
+
+/// A request to restart a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AlterService {

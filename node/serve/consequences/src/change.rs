@@ -29,6 +29,8 @@ pub struct Change {
     pub already_removed: BTreeSet<ServiceId>,
     /// The named volumes that move to the trash.
     pub removed_volumes: BTreeSet<String>,
+    /// The services, removed or stopped earlier, whose sized volumes move to the trash.
+    pub discarded: BTreeSet<ServiceId>,
     /// The secrets that are set (true) or deleted (false), by their full names.
     pub secrets: BTreeMap<String, bool>,
     /// The new settings of the ingress.
@@ -134,7 +136,11 @@ impl Change {
                     .insert(id, Some(Arc::new(ServiceSpec::clone(spec))));
             }
             Wanted::Restart => _ = self.restarts.insert(id),
-            Wanted::Nothing => _ = self.services.insert(id, None),
+            Wanted::Stopped => _ = self.services.insert(id, None),
+            Wanted::Nothing => {
+                self.discarded.insert(id.clone());
+                self.services.insert(id, None);
+            }
         }
     }
 
@@ -147,7 +153,7 @@ impl Change {
         }
     }
 
-    /// Adds removals of services.
+    /// Adds removals of services that keep their volumes.
     pub fn remove(&mut self, ids: impl IntoIterator<Item = ServiceId>) {
         self.services.extend(ids.into_iter().map(|it| (it, None)));
     }

@@ -147,7 +147,7 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
 
   const database = { ...SLEEPER, volumes: [{ path: "data", size: "16MiB" }] };
   const remove = async () => {
-    await settled(await reviewed(cluster, "services/api-db/stop"));
+    await settled(await reviewed(cluster, "services/api-db/stop", { volumes: true }));
     return (await cluster.until("trash?service=/api-db", ({ entries }) => entries.length > 0)).entries[0].id;
   };
   await settled(await apply("api-db", database));

@@ -35,7 +35,13 @@ pub fn may_change_service(
         .service(&change.service)
         .map(|row| &*row.spec);
     let new = change.wanted.spec();
-    for spec in old.into_iter().chain(new) {
+    // A new service takes over the data of a stopped one.
+    let stopped = state.services.volumes.stopped.get(&change.service);
+    for spec in old
+        .into_iter()
+        .chain(stopped.map(|row| &*row.spec))
+        .chain(new)
+    {
         authorization::serve(policy, caller, &change.service, spec)?;
     }
     let mounts = new.into_iter().flat_map(|it| it.nfs_volumes());

@@ -11,7 +11,9 @@ use shoal_api::HostPort;
 use shoal_auth::purpose::Purpose;
 use shoal_client::copy::Snapshot;
 use shoal_client::trash::{Entry, Reason};
-use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_SETTLE_TICKS, INVENTORY_TICK};
+use shoal_controllers::limits::{
+    INVENTORY_ANSWER, INVENTORY_SETTLE_TICKS, INVENTORY_TICK, INVENTORY_VOLUMES,
+};
 use shoal_controllers::snapshots::inventory::{HeldSnapshot, Inventory, Notices, Prompt};
 use shoal_host::clock::next_tick;
 use shoal_peer::masters::backoff;
@@ -135,7 +137,13 @@ impl Reporter {
                     _closed = connection.reader.next() => break,
                 },
             };
-            connection.send(&current.since(&sent)).await?;
+            let mut difference = current.since(&sent);
+            if prompt.wants_volumes {
+                let trash = self.trash.clone();
+                difference.volumes = spawn_blocking(move || trash.volumes()).await??;
+                difference.volumes.truncate(INVENTORY_VOLUMES);
+            }
+            connection.send(&difference).await?;
             sent = current;
         }
         Ok(sent)
@@ -180,6 +188,7 @@ fn list(trash: &VolumeTrash, stamp: InventoryStamp) -> io::Result<Inventory> {
             failures: stamp.failures,
             trash_limit,
         }),
+        volumes: Vec::new(),
     })
 }
 

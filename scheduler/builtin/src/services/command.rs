@@ -8,8 +8,11 @@ use shoal_api::check::Findings;
 use shoal_api::network::Joined;
 use shoal_api::service::DeploymentId;
 use shoal_api::trash::{OwnedVolume, VolumeKey};
-use shoal_api::{AgentId, InstanceId, Reason, ServiceId, ServiceSpec, Slot, TaskState, Timestamp};
+use shoal_api::{
+    AgentId, FormatLevel, InstanceId, Reason, ServiceId, ServiceSpec, Slot, TaskState, Timestamp,
+};
 
+use super::compat::level5;
 use super::{
     Attribution, DeploymentEvent, Eviction, InstanceEvent, Measurement, Prefetched, Verified,
     transfers,
@@ -84,6 +87,10 @@ pub enum ServicesCommand {
     Outage(super::OutageCommand),
     /// A task has written to its provisional copy of a seeded volume.
     VolumeWritten { agent: AgentId, volume: OwnedVolume },
+    /// Moves the sized volumes of a stopped service to the trash.
+    DiscardStopped(ServiceId),
+    /// Records the volumes that an agent has and a restored ledger lacks. It cannot be part of a batch.
+    AdoptVolumes(shoal_ledger::Proto<super::FoundVolumes>),
 }
 
 /// A requested change to one service.
@@ -102,19 +109,42 @@ pub enum Wanted {
     Spec(Box<ServiceSpec>),
     /// Replace all instances.
     Restart,
-    /// Remove the service.
+    /// Remove the service, and move its sized volumes to the trash.
     Nothing,
     /// Like `Spec`, but the instance count is not an explicit request, so an autoscaled service keeps its current
     /// count.
     Kept(Box<ServiceSpec>),
+    /// Remove the service, and keep its sized volumes for the next service at its path. From level 6.
+    Stopped,
 }
 
 impl Wanted {
+    /// The removal that loses no data of a service with this definition.
+    pub fn stopping(spec: &ServiceSpec) -> Wanted {
+        match spec.is_resident() {
+            true => Wanted::Stopped,
+            false => Wanted::Nothing,
+        }
+    }
+
+    /// As [`Wanted::stopping`], but below level 6 the sized volumes move to the trash.
+    pub fn stopping_at(level: FormatLevel, spec: &ServiceSpec) -> Wanted {
+        match level5::trashes_stopped_volumes(level) {
+            true => Wanted::Nothing,
+            false => Wanted::stopping(spec),
+        }
+    }
+
+    /// Whether it removes the service.
+    pub fn is_removal(&self) -> bool {
+        matches!(self, Wanted::Nothing | Wanted::Stopped)
+    }
+
     /// The new definition, if there is one.
     pub fn spec(&self) -> Option<&ServiceSpec> {
         match self {
             Wanted::Spec(spec) | Wanted::Kept(spec) => Some(spec),
-            Wanted::Restart | Wanted::Nothing => None,
+            Wanted::Restart | Wanted::Stopped | Wanted::Nothing => None,
         }
     }
 
@@ -122,7 +152,7 @@ impl Wanted {
     pub fn spec_mut(&mut self) -> Option<&mut ServiceSpec> {
         match self {
             Wanted::Spec(spec) | Wanted::Kept(spec) => Some(spec),
-            Wanted::Restart | Wanted::Nothing => None,
+            Wanted::Restart | Wanted::Stopped | Wanted::Nothing => None,
         }
     }
 }

@@ -47,6 +47,9 @@ impl Services {
         if let Some(service) = self.stray_directories() {
             return violation("host directories have owners", format!("{service}"));
         }
+        if let Some(service) = self.stray_stopped() {
+            return violation("stopped services do not exist", format!("{service}"));
+        }
         match self.stray_index_row() {
             Some(owner) => violation("index rows have owners", owner),
             None => Ok(()),

@@ -22,6 +22,8 @@ pub(crate) enum Counter {
     Rollbacks,
     /// The last service that was created before the ledger recorded host directories.
     LastOlderService,
+    /// 1 from the format level at which `stay_on_agent` is true by default for every native service.
+    StaysByDefault,
 }
 
 /// Allocates the numbers of services, instances and deployments. A missing row counts as 0.

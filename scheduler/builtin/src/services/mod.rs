@@ -89,6 +89,7 @@ pub use launch::{INDEX_VARIABLE, build_tasks, places};
 pub(crate) use launch::{choose_ports, with_ports};
 pub use outage::{Outage, OutageCommand, OutagePhase};
 pub use reconcile::steady::Trigger;
+pub use recovery::found::{FoundVolume, FoundVolumes};
 pub use recovery::orphans::Orphan;
 pub use recovery::unknown::Unmanaged;
 pub use recovery::{Hold, Recovery};
@@ -111,6 +112,7 @@ pub use volumes::named::NamedVolumes;
 pub(crate) use volumes::reservations::needs as needs_with_volumes;
 pub use volumes::reservations::{kept, volume_id};
 pub(crate) use volumes::reserved::{is_open, on_their_terms};
+pub use volumes::stopped::Stopped;
 pub use volumes::trash::TrashMoves;
 pub use volumes::{Volumes, transfers};
 
@@ -280,6 +282,11 @@ impl Services {
             ServicesCommand::VolumeWritten { .. } => {} // It needs the tasks, so the master applies it.
             ServicesCommand::Prefetched(result) => self.prefetched(result.0, now, out),
             ServicesCommand::RemoveVolume(name) => self.volumes.remove_named(&name)?,
+            ServicesCommand::DiscardStopped(id) => self.discard_stopped(&id, now.level, out)?,
+            ServicesCommand::AdoptVolumes(_) => {
+                let why = "volumes cannot be adopted in a batch";
+                return Err(ServiceRefusal::Volume(why.into()));
+            }
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
             ServicesCommand::AdoptGenerations(it) => self.adopt_generations(it.0, now, out),
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),

@@ -94,11 +94,11 @@ impl State {
     }
 }
 
-/// Unreserves the CPUs and memory of stopped orphans with volumes. The volumes stay, and a service that takes them over
+/// Unreserves the CPUs and memory of stopped services and orphans with volumes. The volumes stay, and a service that takes them over
 /// reserves what it needs, which masters do from level 3.
 pub(super) fn free_ownerless_reservations(replica: &mut Replica) {
     let (state, services) = (&replica.state, &replica.state.services);
-    if !services.recovery.was_restored()
+    if (!services.recovery.was_restored() && services.volumes.stopped.is_empty())
         || services.hold().is_some()
         || !state.level().supports(Feature::RestoreRecovery)
     {

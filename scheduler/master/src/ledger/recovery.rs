@@ -11,7 +11,7 @@ use shoal_api::{
     AgentId, FrameworkId, Incarnation, InstanceId, Reason, StreamId, TaskKey, TaskState,
 };
 use shoal_builtin::Services;
-use shoal_builtin::services::{Claim, Fate, Orphan, Seen, Trigger};
+use shoal_builtin::services::{Claim, Fate, FoundVolumes, Orphan, Seen, Trigger};
 use shoal_offers::{Effect, Standing, TaskRef, TaskRow};
 
 use super::apply::Applier;
@@ -114,6 +114,20 @@ impl Applier<'_> {
                 });
             }
         }
+    }
+
+    /// Records the idle volumes that were created after the backup. A sized one needs room on its agent's disk.
+    pub(crate) fn adopt_found_volumes(&mut self, found: &FoundVolumes) {
+        let agent = found.agent();
+        for volume in found.volumes() {
+            let missing =
+                (self.state.services).missing_resources(agent, volume, &self.state.fleet());
+            let (offers, effects) = (&mut self.state.offers, &mut self.applied.effects);
+            if missing.is_some_and(|it| it.is_empty() || offers.reinstate(agent, it, effects)) {
+                self.state.services.adopt_volume(agent, volume);
+            }
+        }
+        self.revive_volume_users();
     }
 
     /// Stops waiting for an agent if it has been removed.

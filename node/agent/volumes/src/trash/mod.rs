@@ -152,8 +152,20 @@ impl Trash {
     /// # Errors
     /// Disk IO failed. The data is intact, in one of the two places.
     pub fn put(&self, directory: &Path, entry: Entry) -> io::Result<String> {
+        self.put_as(None, directory, entry)
+    }
+
+    /// As [`Trash::put`]. The entry gets `id`, unless another has it.
+    ///
+    /// # Errors
+    /// Disk IO failed. The data is intact, in one of the two places.
+    pub fn put_as(&self, id: Option<String>, directory: &Path, entry: Entry) -> io::Result<String> {
         let _adding = lock(&self.adding);
-        let claim = self.create()?;
+        // Dropping a claim removes what an interrupted attempt left.
+        let id = id.filter(|id| {
+            self.claim_directory(id).map(drop).is_ok() && !self.root.join(id).exists()
+        });
+        let claim = self.create_as(id.unwrap_or_else(random_id))?;
         let entry = Entry {
             deleted: now(),
             ..entry
@@ -202,7 +214,10 @@ impl Trash {
     /// # Errors
     /// Disk IO failed.
     pub fn create(&self) -> io::Result<Claim> {
-        let id = format!("{:032x}", entropy::bits())[..ID_DIGITS].to_owned();
+        self.create_as(random_id())
+    }
+
+    fn create_as(&self, id: String) -> io::Result<Claim> {
         let claim = self.claim_directory(&id).map_err(io::Error::other)?;
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o755).create(&self.root)?;
@@ -454,6 +469,10 @@ impl Drop for Claim {
         }
         lock(&self.trash.claimed).remove(&self.id);
     }
+}
+
+fn random_id() -> String {
+    format!("{:032x}", entropy::bits())[..ID_DIGITS].to_owned()
 }
 
 pub(crate) fn is_id(text: &str) -> bool {

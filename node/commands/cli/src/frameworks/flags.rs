@@ -30,9 +30,9 @@ pub enum VolumesCommand {
     /// The subcommands that copy data.
     #[command(flatten)]
     Data(crate::storage::volumes::DataCommand),
-    /// Move an unused named volume to the trash.
+    /// Move an unused named volume, or the sized volumes of a stopped service, to the trash.
     Remove {
-        /// The volume's full name, such as shop/pgdata. A service's name gives up its sized volumes on agents that are gone.
+        /// The volume's full name, such as shop/pgdata, or a stopped service. The name of an existing service gives up its sized volumes on agents that are gone.
         volume: String,
         /// What to do about its consequences.
         #[command(flatten)]

@@ -129,7 +129,8 @@ fn has_prefix(client: &Client) -> bool {
 }
 
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
-    let named = named_volumes::list(client)?;
+    let all = named_volumes::fetch(client)?;
+    let (named, kept) = (all.named_volumes, all.kept_volumes);
     let (document, sized) = match client.get(&format!("{}?volumes=true", agents::PATH)) {
         // A token with a prefix cannot list agents.
         Err(failure) if failure.code == ErrorCode::Forbidden && has_prefix(client) => {
@@ -153,10 +154,14 @@ fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     if !named.is_empty() {
         document["named_volumes"] = json!(named);
     }
+    if !kept.is_empty() {
+        document["kept_volumes"] = json!(kept);
+    }
     let sized = sized.unwrap_or_default();
     let mut tables =
         Vec::from_iter((!sized.is_empty() || named.is_empty()).then(|| table(&sized, &columns)));
     tables.extend((!named.is_empty()).then(|| table(&named, &named_volumes::COLUMNS)));
+    tables.extend((!kept.is_empty()).then(|| table(&kept, &named_volumes::KEPT_COLUMNS)));
     confirm(form, &document, &tables.join("\n"))
 }
 

@@ -6,7 +6,7 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 use shoal_marathon::absolute;
-use shoal_v1::services::{AlterService, PATH, ScaleService, ServiceChanged};
+use shoal_v1::services::{AlterService, PATH, ScaleService, ServiceChanged, StopService};
 
 use super::old_master::removal;
 use super::{AlterFlags, Lines, ScaleFlags, await_deployment, report};
@@ -36,14 +36,16 @@ fn post(client: &Client, path: &str, request: &impl Serialize) -> Result<Value, 
 
 /// Starts the removal of a service.
 pub(super) fn remove(client: &Client, id: &str, force: bool) -> Result<Value, Failure> {
-    start(client, id, "stop", &AlterService { force })
+    let volumes = false;
+    start(client, id, "stop", &StopService { force, volumes })
         .or_else(|failure| old_master::stop(client, failure, id, force))
 }
 
 /// Starts the removal of a group and its services.
 pub(super) fn remove_group(client: &Client, id: &str, force: bool) -> Result<Value, Failure> {
     let path = format!("/shoal/v1/groups/{}/stop", encode(id));
-    post(client, &path, &AlterService { force })
+    let volumes = false;
+    post(client, &path, &StopService { force, volumes })
         .or_else(|failure| old_master::stop_group(client, failure, id, force))
 }
 
@@ -123,8 +125,9 @@ pub(super) fn start_restart(
 
 pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
     let id = absolute("", &flags.service);
-    let request = AlterService {
+    let request = StopService {
         force: flags.change.force,
+        volumes: false,
     };
     let notes = match flags
         .review
@@ -142,4 +145,26 @@ pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Res
         .and_then(|()| report(form, flags.change, &made, Lines::of_removal(&id)));
     notes.iter().for_each(say);
     finished
+}
+
+/// Removes a service, and moves its sized volumes to the trash.
+pub(super) fn stop_with_volumes(
+    client: &Client,
+    form: OutputForm,
+    flags: &AlterFlags,
+) -> Result<(), Failure> {
+    let id = absolute("", &flags.service);
+    let request = StopService {
+        force: flags.change.force,
+        volumes: true,
+    };
+    if flags
+        .review
+        .ends(client, form, &path(&id, "stop"), &request)?
+    {
+        return Ok(());
+    }
+    let made = start(client, &id, "stop", &request)?;
+    await_deployment(client, flags.change, &made, Some(&flags.service))?;
+    report(form, flags.change, &made, Lines::of_removal(&id))
 }

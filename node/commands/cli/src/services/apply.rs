@@ -32,7 +32,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     let held = Held::start();
     let (mut definitions, planned) =
         super::project_plan::load(client, &flags.input, flags.project, &flags.set)?;
-    planned.check(client)?;
+    planned.check()?;
     super::depends_on::check(client, &definitions, &flags.input)?;
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, &planned)?;

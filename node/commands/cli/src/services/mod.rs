@@ -64,7 +64,7 @@ pub enum ServicesCommand {
     Restart(AlterFlags),
     /// Stop all instances of a service or a project, and keep its definition.
     Suspend(AlterFlags),
-    /// Remove a service or a project. Sized volumes move to the trash; see `shoal trash`.
+    /// Remove a service or a project. Its volumes stay, and its next apply uses them.
     Stop(StopFlags),
     /// List the numbered versions of a service, newest first, and mark the current and the failed ones.
     History(ServiceFlags),
@@ -331,7 +331,7 @@ pub struct StopFlags {
     /// What to remove.
     #[command(flatten)]
     pub target: AlterFlags,
-    /// Wait for a project to stop, then move its named volumes to the trash. Volumes that others use stay.
+    /// Move the sized volumes to the trash, and of a project also the named ones that nothing else uses. It waits for a project.
     #[arg(short, long)]
     pub volumes: bool,
     /// With --volumes, also remove the volumes of relative directories in a Compose file, such as ./data.

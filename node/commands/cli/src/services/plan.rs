@@ -274,7 +274,7 @@ fn checked(
     flags: &PlanFlags,
     held: &Held,
 ) -> Result<(Rows, String), Failure> {
-    planned.check(client)?;
+    planned.check()?;
     super::depends_on::check(client, &definitions, &flags.input)?;
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, planned)?;

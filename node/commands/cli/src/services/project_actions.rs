@@ -71,7 +71,7 @@ pub(super) fn lines(change: &ProjectChange) -> Lines {
     }
 }
 
-/// Removes the services and the jobs of a group. Its named volumes and its secrets stay.
+/// Removes the services and the jobs of a group. Its volumes and its secrets stay.
 pub(super) fn stop(
     client: &Client,
     form: OutputForm,
@@ -109,12 +109,19 @@ pub(super) fn stop_with_volumes(
     directories: bool,
 ) -> Result<(), Failure> {
     let path = format!("/{}", flags.service.trim_matches('/'));
-    if super::list::fetch(client)?.contains_key(&path)
-        || site_rollouts::find_exact(client, read::Kind::Service, &path)?.is_some()
-    {
-        let why = format!("--volumes applies to a project, and {path} is a service");
+    if super::list::fetch(client)?.contains_key(&path) {
+        return super::actions::stop_with_volumes(client, form, flags);
+    }
+    if site_rollouts::find_exact(client, read::Kind::Service, &path)?.is_some() {
+        let why = format!("--volumes does not apply to {path}, which has `sites`");
         let hint = "omit --volumes, then run `shoal volumes remove NAME`";
         return Err(Failure::new(Exit::Usage, why, hint));
+    }
+    let all = named_volumes::fetch(client)?;
+    if all.kept_volumes.iter().any(|it| it.service == path)
+        && all.named_volumes.iter().all(|it| it.name != path)
+    {
+        return named_volumes::remove(client, form, &path, &flags.review);
     }
     let group = Group::find(client, &path)?.ok_or_else(|| {
         let hint = "`shoal volumes remove NAME` moves a volume to the trash";
@@ -142,7 +149,7 @@ pub(super) fn stop_with_volumes(
         form,
         &group,
         flags,
-        Some((&named_volumes::list(client)?, directories)),
+        Some((&all.named_volumes, directories)),
     )? {
         true => Ok(()),
         false => old_master::stop_with_volumes(client, form, &group, flags, directories),
@@ -286,6 +293,14 @@ fn report_volumes(
                     used_by: Vec::new(),
                     ..volume.clone()
                 },
+            )?,
+            (None, None) if change.done => confirm(
+                form,
+                &json!({ "name": change.name }),
+                &format!(
+                    "removed the sized volumes of {}; their data moves to the trash\n",
+                    change.name
+                ),
             )?,
             (Some(_) | None, _) => {}
         }

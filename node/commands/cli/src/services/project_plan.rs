@@ -20,7 +20,7 @@ use crate::storage::images;
 /// The options of `shoal apply` and `shoal plan` for images and Compose projects.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct ProjectUpdateFlags {
-    /// First stop and remove the project's services that have left the Compose file. Their named volumes stay.
+    /// First stop and remove the project's services that have left the Compose file. Their volumes stay.
     #[arg(long)]
     pub remove_orphans: bool,
     /// Give Docker's container rules and the current mounts to unchanged Compose services too, which replaces their instances.
@@ -191,7 +191,7 @@ impl Planned {
     }
 
     /// Refuses a project whose deployment would lose or corrupt data.
-    pub fn check(&self, client: &Client) -> Result<(), Failure> {
+    pub fn check(&self) -> Result<(), Failure> {
         if !self.plan.refusals.is_empty() {
             let lines = Vec::from_iter(self.plan.refusals.iter().map(|it| printable(it)));
             return Err(Failure::new(Exit::Failed, lines.join("\nshoal: "), ""));
@@ -205,14 +205,6 @@ impl Planned {
         {
             let stop = format!("run `shoal stop --wait {service}` first");
             let (why, hint) = match (self.removed.contains(service), conflict) {
-                (true, _)
-                    if !crate::services::old_master::removal::notes(client, service).is_empty() =>
-                {
-                    (
-                        format!("{service} has sized volumes, which are removed with it"),
-                        stop,
-                    )
-                }
                 (false, _) if self.set.services().any(|it| it == service) => continue,
                 (false, Some(why)) if *recorded => (
                     why.clone(),
@@ -233,6 +225,6 @@ impl Planned {
             plan,
             ..Planned::default()
         }
-        .check(client)
+        .check()
     }
 }

@@ -35,10 +35,10 @@ pub struct SetFlags {
     /// Record this revision, such as a commit, for the services that change. `shoal history` shows it.
     #[arg(long, value_name = "TEXT", value_parser = check_revision)]
     revision: Option<String>,
-    /// Remove the objects of the set that have left the files, once the others are deployed. Named volumes stay.
+    /// Remove the objects of the set that have left the files, once the others are deployed. Volumes stay.
     #[arg(long, requires = "set")]
     pub prune: bool,
-    /// Also prune a service with sized volumes, or with a protected route that an open one would then serve.
+    /// Also prune a service with a protected route that an open one would then serve.
     #[arg(long, requires = "prune")]
     force_prune: bool,
 }
@@ -50,14 +50,6 @@ pub(super) struct Set {
     objects: Vec<SetObject>,
     /// What `--prune` removes.
     pub stale: Vec<SetObject>,
-}
-
-fn refusal(why: &str) -> Failure {
-    Failure::new(
-        Exit::Failed,
-        format!("cannot prune: {why}"),
-        "nothing was changed; restore its definition, or pass --force-prune",
-    )
 }
 
 fn object_of(one: &Definition) -> Result<SetObject, Failure> {
@@ -136,15 +128,6 @@ impl Set {
             );
             warn(Code::InputIgnored, message);
             members.retain(|it| it.object != object);
-        }
-        if let Some(it) = members
-            .iter()
-            .find(|it| it.sized_volumes && !flags.force_prune)
-        {
-            return Err(refusal(&format!(
-                "{} has sized volumes, which are removed with it",
-                it.object.name
-            )));
         }
         let stale = members.into_iter().map(|it| it.object).collect();
         Ok(Set {

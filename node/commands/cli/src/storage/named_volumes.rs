@@ -1,9 +1,9 @@
-//! The named volumes in `shoal volumes`.
+//! The named volumes, and those of stopped services, in `shoal volumes`.
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList, PATH};
+use shoal_v1::named_volumes::{KeptVolume, NamedVolume, NamedVolumeList, PATH};
 use shoal_v1::responses::Empty;
 
 use crate::list::confirm;
@@ -20,11 +20,23 @@ pub(crate) const COLUMNS: [ColumnOf<NamedVolume>; 4] = [
     }),
 ];
 
+pub(crate) const KEPT_COLUMNS: [ColumnOf<KeptVolume>; 5] = [
+    ColumnOf::new("STOPPED SERVICE", |row| row.service.clone()),
+    ColumnOf::new("INDEX", |row| optional(row.index)),
+    ColumnOf::new("PATH", |row| row.path.clone()),
+    ColumnOf::new("AGENT", |row| row.agent.clone()),
+    ColumnOf::new("STATUS", |row| row.agent_status.clone()),
+];
+
 pub(crate) fn list(client: &Client) -> Result<Vec<NamedVolume>, Failure> {
+    fetch(client).map(|it| it.named_volumes)
+}
+
+pub(crate) fn fetch(client: &Client) -> Result<NamedVolumeList, Failure> {
     match client.get(PATH) {
         // A master of release 0.2 lacks the route.
-        Err(failure) if failure.exit == Exit::NotFound => Ok(Vec::new()),
-        answer => read(&answer?).map(|list: NamedVolumeList| list.named_volumes),
+        Err(failure) if failure.exit == Exit::NotFound => Ok(NamedVolumeList::default()),
+        answer => read(&answer?),
     }
 }
 

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use prost::Message;
 use shoal_api::{AgentId, Feature};
 use shoal_builtin::services::transfers::{Subject, set_snapshotted};
+use shoal_builtin::services::{FoundVolume, FoundVolumes};
 use shoal_ledger::Proto;
 use shoal_ledger::records::{Record, Transaction};
 use shoal_master::batch::Step;
@@ -37,6 +38,9 @@ pub struct InventoryRecord {
     /// As last reported.
     #[prost(message, required, tag = "3")]
     pub notices: Notices,
+    /// The last restored incarnation of the cluster in which the agent has reported its volumes. From level 6.
+    #[prost(uint64, tag = "10")]
+    incarnation: u64,
 }
 
 impl Record for InventoryRecord {
@@ -66,6 +70,22 @@ pub fn is_reported_by(state: &State, agent: AgentId) -> bool {
     let row = state.offers.agent(agent);
     state.level().supports(Feature::VolumeGenerations)
         && row.is_some_and(|it| it.info.supports(Feature::VolumeGenerations))
+}
+
+/// Whether an agent from before a restore has yet to report its volumes.
+pub fn lacks_volumes_of(state: &State, agent: AgentId) -> bool {
+    state.level().supports(Feature::Rules6)
+        && state.services.recovery.was_restored()
+        && agent.origin != state.origin()
+        && InventoryRecord::of(state, agent).incarnation != state.incarnation().0
+}
+
+/// The command that records those of an agent's volumes which a restored ledger lacks, if there are any.
+pub fn adoption(state: &State, agent: AgentId, mut volumes: Vec<FoundVolume>) -> Option<Request> {
+    let (services, fleet) = (&state.services, state.fleet());
+    volumes.retain(|it| services.missing_resources(agent, it, &fleet).is_some());
+    (lacks_volumes_of(state, agent) && !volumes.is_empty())
+        .then(|| Request::ChangeServices(FoundVolumes::command(agent, volumes)))
 }
 
 /// The site of a subject's agent, or that of its services if the agent is gone.
@@ -106,7 +126,7 @@ pub(super) fn mark_deleted(state: &State, removed: &[SnapshotRecord], writes: &m
     }
 }
 
-/// Compares a listing with the ledger, which must be at level 4.
+/// Compares a listing with the ledger, which must be at level 4. After a restore, the caller commits the [`adoption`] first.
 pub fn reconcile(state: &State, agent: AgentId, inventory: &Inventory, basis: u64) -> Reconciled {
     let (mut result, stored) = (Reconciled::default(), InventoryRecord::of(state, agent));
     if stored.revision > basis {
@@ -148,6 +168,9 @@ pub fn reconcile(state: &State, agent: AgentId, inventory: &Inventory, basis: u6
     prune(state, &all, &mut writes);
     let mut next = stored.clone();
     next.notices = inventory.notices.clone().unwrap_or_default();
+    if lacks_volumes_of(state, agent) {
+        next.incarnation = state.incarnation().0;
+    }
     next.deleted
         .retain(|id| inventory.snapshots.contains_key(id));
     result.prompt.delete.clone_from(&next.deleted);

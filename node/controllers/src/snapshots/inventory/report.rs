@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use shoal_builtin::services::FoundVolume;
 
 use crate::limits::{INVENTORY_BYTES, INVENTORY_NOTICE_BYTES, INVENTORY_SNAPSHOTS};
 
@@ -18,6 +19,9 @@ pub struct Prompt {
     /// Whether the cluster is below level 4. Another prompt follows when the level has risen.
     #[prost(bool, tag = "3")]
     pub is_deferred: bool,
+    /// Whether the next report must list the agent's volumes, because the cluster was restored.
+    #[prost(bool, tag = "10")]
+    pub wants_volumes: bool,
 }
 
 /// What an agent stores, or the difference from its previous report on the same connection.
@@ -32,6 +36,9 @@ pub struct Inventory {
     /// Absent in a difference if they are unchanged.
     #[prost(message, optional, tag = "3")]
     pub notices: Option<Notices>,
+    /// The agent's volumes, only in the answer to [`Prompt::wants_volumes`].
+    #[prost(message, repeated, tag = "10")]
+    pub volumes: Vec<FoundVolume>,
 }
 
 /// A snapshot as its holder describes it.
@@ -93,6 +100,7 @@ impl Inventory {
                 .notices
                 .clone()
                 .filter(|_| self.notices != previous.notices),
+            volumes: Vec::new(),
         }
     }
 

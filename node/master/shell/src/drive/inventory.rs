@@ -5,8 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::{Feature, NodeId};
-use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_LINGER, INVENTORY_TICK};
-use shoal_controllers::snapshots::inventory::{Inventory, Prompt, Reconciled, reconcile};
+use shoal_builtin::services::FoundVolume;
+use shoal_controllers::limits::{
+    INVENTORY_ANSWER, INVENTORY_LINGER, INVENTORY_TICK, INVENTORY_VOLUMES,
+};
+use shoal_controllers::snapshots::inventory::{
+    Inventory, Prompt, Reconciled, adoption, lacks_volumes_of, reconcile,
+};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::{Answer, Refused, Request, State};
 use shoal_peer::Connection;
@@ -51,14 +56,17 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
             }
         }
     }
-    let mut basis = read(master).await?.records.revision();
-    let mut last = Reconciled::default();
+    let state = read(master).await?;
+    let (mut basis, mut last) = (state.records.revision(), Reconciled::default());
+    last.prompt.wants_volumes =
+        (state.offers.agent_of(node)).is_none_or(|it| lacks_volumes_of(&state, it));
+    drop(state);
     last.prompt.is_urgent = true;
     loop {
         connection.send(&last.prompt).await?;
         let prompted = Instant::now();
         sleep(INVENTORY_TICK / 4).await;
-        let difference = loop {
+        let mut difference = loop {
             match timeout(INVENTORY_TICK * 2, connection.receive::<Inventory>()).await {
                 Ok(Ok(difference)) => break difference,
                 Err(_) if prompted.elapsed() < linger(&inventory, &last.prompt) => {}
@@ -72,10 +80,32 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
                 last = commit(master, node, &inventory, basis).await?.0;
             }
         };
+        adopt(master, node, std::mem::take(&mut difference.volumes)).await?;
         inventory.apply(difference)?;
         (last, basis) = commit(master, node, &inventory, basis).await?;
         counter(&catalogue::VOLUME_COPIES, &["inventory", "ok"]).increment(1);
     }
+}
+
+/// Records the volumes that a restored ledger lacks.
+async fn adopt(
+    master: &Mailbox,
+    node: NodeId,
+    mut volumes: Vec<FoundVolume>,
+) -> Result<(), Failure> {
+    if volumes.is_empty() {
+        return Ok(());
+    }
+    volumes.truncate(INVENTORY_VOLUMES);
+    let state = read(master).await?;
+    let agent = state.offers.agent_of(node);
+    let agent = agent.ok_or("the node is not a registered agent")?;
+    if let Some(request) = adoption(&state, agent, volumes)
+        && let Answer::Refused(refused) = master.ask(request).await
+    {
+        return Err(refused.to_string().into());
+    }
+    Ok(())
 }
 
 /// How long to wait for the next report. Without snapshots, a restore has nothing to match again.

@@ -7,7 +7,7 @@ use crate::project_operations::{
 };
 use crate::services::{
     AlterService, FilePlan, RollBackService, ScaleService, ServiceChanged, ServiceEntry,
-    ServiceList, SpecText, TomlPlanRequest,
+    ServiceList, SpecText, StopService, TomlPlanRequest,
 };
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -31,10 +31,10 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("services/{service}/promote", "Promote the canaries")
             .returns::<ServiceChanged>(),
         Operation::post("services/{service}/stop", "Remove a service")
-            .takes::<AlterService>()
+            .takes::<StopService>()
             .returns::<ServiceChanged>(),
         Operation::post("groups/{group}/stop", "Remove a group and its services")
-            .takes::<AlterService>()
+            .takes::<StopService>()
             .returns::<ServiceChanged>(),
         Operation::get("specs/{name}/toml", "Get a definition as TOML")
             .query::<String>("kind", "Only a `service`, a `job` or a `lane`.")

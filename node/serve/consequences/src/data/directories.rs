@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, Feature, ServiceId, ServiceSpec};
 use shoal_builtin::Services;
 use shoal_builtin::placement::ANY_INSTANCE;
 use shoal_v1::warning::{Code, Kind, Warning};
+use shoal_workload::Decoded;
 
+use crate::change::Exit;
 use crate::report::{about, listed};
 use crate::world::{Comparison, Edit, World};
 
@@ -68,7 +70,7 @@ fn stays(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
     Some(note.with_remedy("to let it move without that data, set `stay_on_agent` to false"))
 }
 
-/// Warns if the new instances of a service can start on other agents than its directories.
+/// Refuses an update if the new instances of a service can start on other agents than its directories.
 fn updated(
     world: &World<'_>,
     (id, old, new): (&ServiceId, &ServiceSpec, &ServiceSpec),
@@ -127,12 +129,22 @@ fn left(
     let why = format!(
         "an instance {verb} start on another agent, without the host directory {paths} on {names}"
     );
-    let remedy = match spec.instances {
-        1 => {
+    let remedy = match spec.instances == 1 && !spec.has_volumes() {
+        true => {
             "set `stay_on_agent` to true to keep it there, or to false if the directory is disposable"
         }
-        _ => "use a volume, or set `stay_on_agent` to false if the directory is disposable",
+        false => "use a volume, or set `stay_on_agent` to false if the directory is disposable",
     };
     let finding = about(id, Code::HostDirectoryLeft, why).with_remedy(remedy);
-    Some(finding.about_all(Kind::Node, agents().map(|it| it.info.name.as_str())))
+    let finding = finding.about_all(Kind::Node, agents().map(|it| it.info.name.as_str()));
+    // Marathon's form has no key that could say whether the directory matters, and an outage is no request.
+    let is_refused = Decoded::of(spec).native().is_some()
+        && world.state.level().supports(Feature::Rules6)
+        && from
+            .iter()
+            .all(|it| world.exit_of(*it) != Some(Exit::Outage));
+    Some(match is_refused {
+        true => finding.unless_accepted(id),
+        false => finding,
+    })
 }

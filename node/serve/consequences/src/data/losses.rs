@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, Feature, ServiceId};
 use shoal_builtin::services::transfers::Subject;
+use shoal_client::trash::Entry;
 use shoal_controllers::volumes::{agent_name, known_agent};
 use shoal_master::drains::{VolumeStep, volume_step};
 use shoal_v1::consequences::DataCopy;
@@ -11,8 +13,8 @@ use shoal_v1::warning::{Code, Kind, Severity, Warning};
 
 use super::copies;
 use crate::change::Exit;
-use crate::report::listed;
-use crate::world::{Comparison, World};
+use crate::report::{about, listed};
+use crate::world::{Comparison, Edit, World};
 
 /// A volume or a host directory on one agent.
 pub(crate) struct Holding {
@@ -40,7 +42,7 @@ impl Holding {
             }
             Subject::Home(home) => {
                 let (id, _) = services
-                    .service_of(*home)
+                    .volume_owner(home.service)
                     .filter(|(id, row)| sight.service(id, &row.spec))?;
                 let index = services
                     .volumes
@@ -78,6 +80,7 @@ fn homes<'a>(world: &World<'a>, id: &ServiceId) -> impl Iterator<Item = Subject>
     let services = &world.state.services;
     let all = services
         .service(id)
+        .or_else(|| services.volumes.stopped.get(id))
         .into_iter()
         .flat_map(|it| services.homes_of(it.number));
     all.filter(|it| !it.1.doomed).map(|it| Subject::Home(it.0))
@@ -91,7 +94,8 @@ pub(crate) fn departing(world: &World<'_>) -> Vec<Holding> {
         .named
         .iter()
         .map(|it| Subject::Named(it.0.to_owned()));
-    let resident = services.services().filter(|it| it.1.spec.is_resident());
+    let all = services.services().chain(services.volumes.stopped.iter());
+    let resident = all.filter(|it| it.1.spec.is_resident());
     let subjects = named
         .chain(resident.flat_map(|it| homes(world, it.0)))
         .filter(|it| {
@@ -139,8 +143,8 @@ pub(crate) fn departing(world: &World<'_>) -> Vec<Holding> {
 pub(crate) fn can_move(world: &World<'_>, agent: AgentId, subject: &Subject) -> bool {
     let service = subject
         .home()
-        .and_then(|it| world.state.services.numbered(it.service));
-    service.is_none_or(|it| it.spec.kind != shoal_api::service::ServiceKind::Everywhere)
+        .and_then(|it| world.state.services.volume_owner(it.service));
+    service.is_none_or(|(_, it)| it.spec.kind != ServiceKind::Everywhere)
         && !matches!(
             volume_step(world.state, agent, subject),
             VolumeStep::Blocked(_)
@@ -150,14 +154,25 @@ pub(crate) fn can_move(world: &World<'_>, agent: AgentId, subject: &Subject) -> 
 pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     let world = &both.after;
     let removed = both.edits.iter().filter(|it| it.new.is_none());
-    let removed = removed.filter_map(|it| it.old.as_ref()?.service());
+    let removed = removed.filter_map(|it| Some(it.old.as_ref()?.service()?.0));
+    let mut discarded = BTreeSet::from_iter(&world.change.discarded);
+    for id in removed.filter(|it| !world.change.discarded.contains(*it)) {
+        match world.state.level().supports(Feature::Rules6) {
+            true => out.extend(kept(world, id)),
+            false => _ = discarded.insert(id),
+        }
+    }
+    out.extend(both.edits.iter().filter_map(|it| unmounted(world, it)));
     let named = world
         .change
         .removed_volumes
         .iter()
         .cloned()
         .map(Subject::Named);
-    let subjects = removed.flat_map(|it| homes(world, it.0)).chain(named);
+    let subjects = discarded
+        .into_iter()
+        .flat_map(|it| homes(world, it))
+        .chain(named);
     for own in subjects.filter_map(|it| Holding::of(world, it)) {
         out.extend(trashed(world, &own));
     }
@@ -178,11 +193,68 @@ fn trashed(world: &World<'_>, own: &Holding) -> Option<Warning> {
         world,
         "will move to the trash for `trash_retention` (7 days by default)",
     );
-    let remedy = format!(
-        "to get it back, run `shoal trash list --service {}` and `shoal trash restore ID`",
-        own.object.1
-    );
+    let (state, name) = (world.state, &own.object.1);
+    let volumes = state
+        .services
+        .volumes_of(own.subject.as_ref()?, &state.fleet());
+    let ids = volumes.iter().filter_map(|it| Entry::id_of(&it.terms));
+    let commands = Vec::from_iter(ids.map(|id| format!("`shoal trash restore {id}`")));
+    let agent = state.offers.agent(own.agent);
+    // An older agent chooses the id at random.
+    let remedy = match agent.is_some_and(|it| it.info.supports(Feature::Rules6))
+        && !commands.is_empty()
+    {
+        true => format!(
+            "to get it back, apply its service, scale that to 0, and run {}",
+            commands.join(" and ")
+        ),
+        false => format!("`shoal trash list --service {name}` shows it with the reason `removed`"),
+    };
     Some(finding.with_remedy(remedy))
+}
+
+/// Notes that a removed service leaves its sized volumes.
+fn kept(world: &World<'_>, id: &ServiceId) -> Option<Warning> {
+    let volumes = &world.state.services.volumes;
+    let agents = BTreeSet::from_iter(homes(world, id).filter_map(|it| volumes.agent_of(&it)));
+    agents.first()?;
+    let message = format!(
+        "the sized volumes of {id} stay on {}, and its next apply uses them",
+        world.agent_names(agents)
+    );
+    let note = Warning::note(Code::VolumeUnused, message).about_service(id);
+    Some(note.with_remedy(format!(
+        "`shoal volumes remove {id}` moves them to the trash"
+    )))
+}
+
+/// Refuses an update after which a service cannot have the anonymous volume with its data, unless it opts out.
+fn unmounted(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
+    let (id, before, after) = edit.update()?;
+    let (old, new) = (edit.old.as_ref()?.native()?, edit.new.as_ref()?.native()?);
+    let is_replicated =
+        after.kind != ServiceKind::Counted || after.instances > 1 || new.standby > Some(0);
+    new.image
+        .as_ref()
+        .filter(|it| is_replicated && it.0.keep_volumes != Some(false))?;
+    let named = &world.state.services.volumes.named;
+    let mut mounts = before
+        .named_volumes()
+        .filter(|it| named.get(&it.name).is_some());
+    let mount = mounts.find(|mount| {
+        old.volumes
+            .iter()
+            .any(|it| it.anonymous && *it.path == *mount.at)
+            && new.volumes.iter().all(|it| *it.path != *mount.at)
+    })?;
+    let why = format!(
+        "each instance starts with an empty VOLUME {}, without the data of the volume {}",
+        mount.at, mount.name
+    );
+    let finding = about(id, Code::ImageVolumeDiscarded, why).about(Kind::Volume, &mount.name);
+    let remedy =
+        "keep one instance, or set `image.keep_volumes` to false if the data is disposable";
+    Some(finding.with_remedy(remedy).unless_accepted(id))
 }
 
 fn lost(world: &World<'_>, own: &Holding, exit: Exit) -> Warning {
@@ -218,7 +290,12 @@ fn lost(world: &World<'_>, own: &Holding, exit: Exit) -> Warning {
             .with_severity(Severity::Note),
         false => own.finding(world, "will be unavailable"),
     };
-    finding.with_remedy(remedy)
+    // The data on a machine that is already away cannot be saved, and the users of a volume wait for a restore.
+    let is_avoidable = world.state.has_session(own.agent) || own.subject.is_none();
+    match exit.is_permanent() && is_avoidable {
+        true => finding.with_remedy(remedy).unless_accepted(agent),
+        false => finding.with_remedy(remedy),
+    }
 }
 
 /// The volumes on other agents whose only copies are on the departing ones.
@@ -240,8 +317,17 @@ fn lost_snapshots(both: &Comparison<'_>) -> Option<Warning> {
         "the only snapshots of the {} will be lost",
         listed(all.iter().map(|it| &it.name))
     );
-    let finding = Warning::new(Code::SnapshotsLost, message)
-        .with_remedy(format!("afterwards, run `shoal volumes snapshot {first}`"));
+    let finding = Warning::new(Code::SnapshotsLost, message);
+    let mut departing = world.change.departure.iter().flat_map(|it| &it.agents);
+    let finding = match departing.find(|it| world.state.has_session(**it)) {
+        Some(agent) => {
+            let agent = agent_name(world.state, *agent);
+            let remedy =
+                format!("first run `shoal cordon {agent}` and `shoal volumes snapshot {first}`");
+            finding.with_remedy(remedy).unless_accepted(agent)
+        }
+        None => finding.with_remedy(format!("afterwards, run `shoal volumes snapshot {first}`")),
+    };
     Some(all.iter().fold(finding, |finding, it| {
         finding.about(it.object.0, &it.object.1)
     }))

@@ -101,7 +101,12 @@ fn renumbered(
          missing lower indexes start instead, without the data of those instances"
     );
     let remedy = "to avoid that, first scale up until no index is missing";
-    Some(about(id, Code::InstancesRenumbered, why).with_remedy(remedy))
+    let finding = about(id, Code::InstancesRenumbered, why).with_remedy(remedy);
+    let has_data = old.is_resident() || !super::directories::tracked(old).is_empty();
+    Some(match has_data {
+        true => finding.unless_accepted(id),
+        false => finding,
+    })
 }
 
 fn first_renumbered(indexes: &BTreeSet<u32>, instances: u32) -> Option<u32> {

@@ -313,12 +313,13 @@ fn of_volumes(
             "it starts again after the reboot; `shoal volumes move` moves them first",
         ),
         _ if !exit.is_permanent() => Verdict::Lost(why, "`shoal drain --move-volumes` moves them"),
-        // The ledger drops sized volumes with their agent, unless a snapshot can restore them.
+        // Below level 6, the ledger drops sized volumes with their agent, unless a snapshot can restore them.
         Exit::Gone | Exit::Drain { .. } => {
             let is_dropped = |(_, it): &(AgentId, Subject)| {
                 it.home().is_some() && !state.services.volumes.transfers.has_snapshots(it)
             };
-            if volumes.iter().all(is_dropped) {
+            if volumes.iter().all(is_dropped) && !state.level().supports(shoal_api::Feature::Rules6)
+            {
                 return None;
             }
             Verdict::Lost(why, RESTORE_OR_REMOVE)

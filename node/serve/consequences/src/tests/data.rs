@@ -79,7 +79,7 @@ fn a_lost_volume_names_its_newest_remaining_copy() {
     assert!(message(&mut cluster).ends_with("a snapshot on b that is 10 min old"));
     assert_eq!(
         cluster.without("b", Exit::Gone),
-        ["Warning SnapshotsLost /shop/data"]
+        ["Refusal SnapshotsLost /shop/data"]
     );
     assert!(
         cluster.without("b", Exit::Outage).is_empty()
@@ -98,7 +98,7 @@ fn a_lost_volume_names_its_newest_remaining_copy() {
 }
 
 #[test]
-fn sized_volumes_shrink_and_go_to_the_trash_with_their_service() {
+fn sized_volumes_shrink_and_go_to_the_trash_only_on_request() {
     let sized = |size: &str| {
         format!("[service.db]\ncommand = 'x'\nvolumes = [{{ path = 'data', size = '{size}' }}]")
     };
@@ -106,9 +106,42 @@ fn sized_volumes_shrink_and_go_to_the_trash_with_their_service() {
     cluster.apply(&sized("64MiB"));
     assert_eq!(cluster.plan(&sized("16MiB")), ["Warning VolumeShrinks /db"]);
     assert!(cluster.plan(&sized("1GiB")).is_empty());
+    let mut stop = removal(&["/db"]);
+    assert_eq!(cluster.of(&stop), ["Note VolumeUnused /db"]);
+    stop.discarded.insert(id("/db"));
+    assert_eq!(cluster.of(&stop), ["Warning VolumesLost /db a"]);
+    let state = cluster.master.state().clone();
+    let home = shoal_controllers::volumes::subjects(&state, "/db").remove(0);
+    let volume = state.services.volumes_of(&home, &state.fleet()).remove(0);
+    let entry = shoal_client::trash::Entry::id_of(&volume.terms).unwrap();
+    let remedy = cluster.findings(&stop).remove(0).remedy;
+    assert!(
+        remedy.ends_with(&format!("`shoal trash restore {entry}`")),
+        "{remedy}"
+    );
     assert_eq!(
-        cluster.of(&removal(&["/db"])),
+        cluster.without("a", Exit::Gone),
+        ["Refusal VolumesLost /db a", "Warning ServiceStops /db"]
+    );
+    cluster.agents.remove("a");
+    cluster.run(300);
+    assert_eq!(
+        cluster.without("a", Exit::Gone),
         ["Warning VolumesLost /db a"]
+    );
+}
+
+#[test]
+fn replicas_do_not_replace_an_anonymous_volume_unless_it_is_disposable() {
+    let mut cluster = Cluster::new(&["a"]);
+    let volume = "{ path = '/data', source = 'db.data', anonymous = true }";
+    cluster.apply(&format!("[service.db]\nimage = 'db'\nvolumes = [{volume}]"));
+    let mut plan =
+        |image: &str| cluster.plan(&format!("[service.db]\ninstances = 2\nimage = {image}"));
+    assert_eq!(plan("'db'")[0], "Refusal ImageVolumeDiscarded /db /db.data");
+    assert_eq!(
+        plan("{ name = 'db', keep_volumes = false }"),
+        ["Note VolumeUnused /db /db.data"]
     );
 }
 
@@ -122,7 +155,7 @@ fn the_end_of_scheduled_snapshots_is_reported() {
 #[test]
 fn a_mount_that_backups_omit_is_reported_once() {
     let mounts = "command = 'x'\nvolumes = [{ path = 'a', host = '/srv/a' }, { path = 'b', host = '/srv/b', read_only = true }]\n";
-    let text = format!("[service.db]\n{mounts}[job.dump]\n{mounts}");
+    let text = format!("[service.db]\nstay_on_agent = false\n{mounts}[job.dump]\n{mounts}");
     let mut cluster = Cluster::new(&["a"]);
     assert!(cluster.plan(&text).is_empty());
     cluster.put("", &TargetRecord::default());
@@ -149,25 +182,17 @@ fn a_host_directory_keeps_its_service_or_is_left_behind() {
         )
     };
     let mut cluster = Cluster::new(&["a", "b"]);
-    assert_eq!(
-        cluster.plan(&db("stay_on_agent = true")),
-        ["Note StaysOnAgent /db"]
-    );
+    assert_eq!(cluster.plan(&db("")), ["Note StaysOnAgent /db"]);
     cluster.apply(&db(""));
     let home = cluster.agents_of("/db").remove(0);
-    let left = format!("Warning HostDirectoryLeft /db {home}");
-    assert_eq!(
-        cluster.plan(&db("env.A = '1'")),
-        std::slice::from_ref(&left)
-    );
-    assert_eq!(
-        cluster.without(&home, DRAIN),
-        [left, "Note InstancesMove /db".to_owned()]
-    );
+    assert!(cluster.plan(&db("env.A = '1'")).is_empty());
+    assert_eq!(cluster.without(&home, DRAIN), ["Warning ServiceStops /db"]);
     assert_eq!(
         cluster.without(&home, Exit::Gone)[0],
-        format!("Warning VolumesLost /db {home}")
+        format!("Refusal VolumesLost /db {home}")
     );
+    let left = format!("Refusal HostDirectoryLeft /db {home}");
+    assert_eq!(cluster.plan(&db("instances = 2"))[0], left);
     assert!(
         cluster
             .plan(&db("env.A = '1'\nstay_on_agent = false"))
@@ -178,13 +203,6 @@ fn a_host_directory_keeps_its_service_or_is_left_behind() {
             .plan(&db(&format!("constraints = ['hostname == {home}']")))
             .is_empty()
     );
-    cluster.apply(&db("stay_on_agent = true"));
-    assert!(
-        cluster
-            .plan(&db("env.A = '1'\nstay_on_agent = true"))
-            .is_empty()
-    );
-    assert_eq!(cluster.without(&home, DRAIN), ["Warning ServiceStops /db"]);
 }
 
 #[test]
@@ -215,7 +233,7 @@ fn a_host_directory_is_lost_with_its_agent_also_while_its_service_does_not_run()
     let mut cluster = Cluster::new(&["a", "b"]);
     cluster.apply(db);
     let home = cluster.agents_of("/db").remove(0);
-    let lost = format!("Warning VolumesLost /db {home}");
+    let lost = format!("Refusal VolumesLost /db {home}");
     cluster.agents.remove(&home);
     cluster.run(300);
     assert_eq!(

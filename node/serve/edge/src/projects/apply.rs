@@ -49,19 +49,10 @@ pub(super) fn plan(project: &Project, request: &ApplyProject) -> Result<Plan, Bo
         }
     }
     definitions.stage.inherited = inherited(project, request, &removed);
-    let sized = orphans.with_sized_volumes(project).cloned();
     let mut stages = vec![
         files(project, request)?,
         orphans.stage(project, request.apply.force)?,
     ];
-    if let Some(id) = sized {
-        let error = format!("{id} has sized volumes, which are removed with it");
-        return Err(problem(
-            StatusCode::CONFLICT,
-            error,
-            &format!("run `shoal stop --wait {id}` first"),
-        ));
-    }
     stages.retain(|it| !it.changes.is_empty());
     project
         .planner

@@ -277,7 +277,9 @@ impl Project {
             .flat_map(|it| &it.changes)
             .filter(|it| it.action() == Action::Remove && !it.is_unchanged);
         for change in removals {
-            if change.kind() == Kind::Volume {
+            if let Some(id) = change.sized_volumes() {
+                all.discarded.insert(id);
+            } else if change.kind() == Kind::Volume {
                 all.removed_volumes.insert(change.name.clone());
             } else if change.has_sites {
                 let own = self.view.state.records.get::<Rollout>(&change.name);

@@ -35,13 +35,11 @@ use shoal_v1::warning::{Code, Warning};
 
 use super::plan::{Project, allowed, problem, refusal};
 use super::request::{body_of, parse, read};
-use super::stop::{Removal, has_sized_volumes, remove_job};
+use super::stop::{Removal, remove_job};
 use crate::limits::ROLLOUT_COMMIT_ATTEMPTS;
 use crate::rollouts::permit::Permit;
 
 type Outcome<T = Reply> = Result<T, Box<Reply>>;
-
-const FORCE_HINT: &str = "restore its definition, or pass --force-prune (`\"force_prune\": true`)";
 
 /// The set of a service or a job. The record's name is the object's.
 #[derive(Clone, PartialEq, Message)]
@@ -107,33 +105,23 @@ async fn read_current(master: &Mailbox) -> Outcome<View> {
 
 fn members(state: &State, set: &str) -> Vec<SetMember> {
     let (records, mut all) = (&state.records, Vec::new());
-    let mut add = |object, ids: Vec<ServiceId>, removing| {
-        let sized_volumes = ids.iter().any(|it| has_sized_volumes(state, it));
+    let mut add = |object, removing| {
         all.push(SetMember {
             object,
-            sized_volumes,
+            sized_volumes: false,
             removing,
         });
     };
     for (name, label) in records.list::<Label>() {
         if label.set == set && number_of(state, name) == Some(label.number) {
-            add(
-                object_named(name),
-                Vec::from_iter(ServiceId::new(name)),
-                false,
-            );
+            add(object_named(name), false);
         }
     }
     for (name, rollout) in records
         .list::<Rollout>()
         .filter(|it| it.1.set.as_deref() == Some(set))
     {
-        let (is_removing, wanted) = (rollout.is_removing, rollout.target.read());
-        add(
-            object_named(name),
-            Removal::of_sites(Vec::from_iter(wanted.map(|it| (rollout, it)))).ids(),
-            is_removing,
-        );
+        add(object_named(name), rollout.is_removing);
     }
     for (name, _) in records
         .list::<LaneRecord>()
@@ -144,7 +132,6 @@ fn members(state: &State, set: &str) -> Vec<SetMember> {
                 kind: Kind::Lane,
                 name: name.to_owned(),
             },
-            Vec::new(),
             false,
         );
     }
@@ -369,20 +356,6 @@ fn removal(
         .consents
         .add_codes(request.force_prune.then_some(Code::RouteUnprotected));
     let findings = project.planner.review(change)?;
-    let sized = members.iter().find(|it| it.sized_volumes);
-    let sized = sized.map(|it| {
-        format!(
-            "{} has sized volumes, which are removed with it",
-            it.object.name
-        )
-    });
-    if let Some(why) = sized.filter(|_| !request.force_prune) {
-        return Err(problem(
-            StatusCode::CONFLICT,
-            format!("cannot prune: {why}"),
-            FORCE_HINT,
-        ));
-    }
     let mut operation = Operation::new(view, &project.path, Verb::Stop, project.timeout);
     operation.stages = stages;
     let mut steps = start(&mut operation, view, &mut writes).map_err(|it| refusal(&it))?;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_api::job::JobName;
 use shoal_builtin::services::{GroupChange, GroupWanted, ServiceChange, Wanted};
@@ -11,7 +10,6 @@ use shoal_controllers::projects::order;
 use shoal_controllers::projects::record::{Change, Stage};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::reply::Reply;
-use shoal_master::State;
 use shoal_master::batch::Step;
 use shoal_serve_core::{authorization, changes, visibility};
 use shoal_spec::apply::dependency_path;
@@ -22,7 +20,7 @@ use shoal_spec::read::{self, MultiSite};
 use shoal_v1::project_operations::StopProject;
 use shoal_workload::model::ProjectVolumes;
 
-use super::plan::{Draft, Project, allowed, others, problem};
+use super::plan::{Draft, Project, allowed, others};
 
 /// Services and definitions with `sites` that are removed in one stage.
 #[derive(Default)]
@@ -63,25 +61,18 @@ impl Removal {
             .collect()
     }
 
-    /// A service whose sized volumes would be removed with it.
-    pub fn with_sized_volumes(&self, project: &Project) -> Option<&ServiceId> {
-        self.services
-            .iter()
-            .find(|id| has_sized_volumes(&project.view.state, id))
-    }
-
-    /// One deployment removes all services, so that the ledger stops dependents first.
+    /// One deployment removes all services, so that the ledger stops dependents first. Their volumes stay.
     pub fn stage(self, project: &Project, force: bool) -> Result<Stage, Box<Reply>> {
         let (state, mut stage, mut all) = (&project.view.state, Stage::default(), Vec::new());
         for service in self.services {
             stage
                 .changes
                 .push(Change::new(Kind::Service, &service, Action::Remove));
-            let known = state.services.service(&service).map(|it| it.version);
+            let row = state.services.service(&service);
             let change = ServiceChange {
                 service,
-                known,
-                wanted: Wanted::Nothing,
+                known: row.map(|it| it.version),
+                wanted: row.map_or(Wanted::Nothing, |it| Wanted::stopping(&it.spec)),
             };
             allowed(changes::may_change_service(
                 &project.api.policy,
@@ -148,22 +139,11 @@ pub(super) fn draft(project: &Project, request: &StopProject) -> Result<Draft, B
             })
             .collect();
     }
-    let sized = all.with_sized_volumes(project).cloned();
     let force = request.force || !project.shares_deployment();
     let mut stages = dependents(project, &mut all, force)?;
     let mut last = all.stage(project, force)?;
     remove_jobs(project, &owned, &mut last)?;
     stages.push(last);
-    // The caller may remove all services, so the refusal reveals none.
-    if let Some(id) = sized {
-        let error =
-            format!("cannot stop {path}: {id} has sized volumes, which are removed with it");
-        return Err(problem(
-            StatusCode::CONFLICT,
-            error,
-            &format!("run `shoal stop {id}` first"),
-        ));
-    }
     if request.volumes {
         stages.extend(Some(volumes(project, request)?).filter(|it| !it.changes.is_empty()));
     }
@@ -277,14 +257,6 @@ pub(super) fn remove_job(
     Ok(())
 }
 
-/// Whether the removal of a service would move sized volumes to the trash.
-pub(super) fn has_sized_volumes(state: &State, id: &ServiceId) -> bool {
-    state.services.service(id).is_some_and(|row| {
-        !row.spec.holding.volumes.is_empty()
-            && state.services.homes_of(row.number).any(|it| !it.1.doomed)
-    })
-}
-
 fn volumes(project: &Project, request: &StopProject) -> Result<Stage, Box<Reply>> {
     let (path, kept, mut stage) = (&project.path, project_volumes(project), Stage::default());
     for volume in project
@@ -307,6 +279,13 @@ fn volumes(project: &Project, request: &StopProject) -> Result<Stage, Box<Reply>
                 .may_remove_volume(&project.master, &volume.name)?;
         }
         stage.changes.push(change);
+    }
+    let services = &project.view.state.services;
+    let all = services.services().chain(services.volumes.stopped.iter());
+    for (id, row) in all.filter(|(id, row)| contains(path, id.as_str()) && row.spec.is_resident()) {
+        let (policy, caller) = (&project.api.policy, &project.caller);
+        allowed(authorization::serve(policy, caller, id, &row.spec))?;
+        stage.changes.push(Change::of_sized_volumes(id, row.number));
     }
     Ok(stage)
 }

@@ -21,7 +21,9 @@ use shoal_serve_core::route::services::ServiceVerb;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{authorization, changes};
 use shoal_v1::consequences::Reviewed;
-use shoal_v1::services::{AlterService, RollBackService, ScaleService, ServiceChanged};
+use shoal_v1::services::{
+    AlterService, RollBackService, ScaleService, ServiceChanged, StopService,
+};
 
 use super::change::Change;
 use super::options::{self, SKIP_UNCHANGED, SUPERSEDE};
@@ -61,8 +63,8 @@ impl Call<'_> {
             ServiceVerb::Scale => self.scale(id, self.request()?).await,
             ServiceVerb::Rollback => self.roll_back(id, self.request()?).await,
             ServiceVerb::Promote => self.promote(id).await,
-            ServiceVerb::Restart => self.order_whole(id, Wanted::Restart).await,
-            ServiceVerb::Stop => self.order_whole(id, Wanted::Nothing).await,
+            ServiceVerb::Restart => self.restart_whole(id).await,
+            ServiceVerb::Stop => self.stop_whole(id).await,
             ServiceVerb::StopGroup => self.stop_group(id).await,
         }
     }
@@ -117,19 +119,35 @@ impl Call<'_> {
         })
     }
 
-    async fn order_whole(&self, id: &ServiceId, wanted: Wanted) -> Changed {
+    async fn restart_whole(&self, id: &ServiceId) -> Changed {
         let AlterService { force } = self.request()?;
         let options = format!("force={force}");
-        (self.change_one(id, &options, |_, _| Ok(wanted.clone()))).await
+        (self.change_one(id, &options, |_, _| Ok(Wanted::Restart))).await
+    }
+
+    async fn stop_whole(&self, id: &ServiceId) -> Changed {
+        let StopService { force, volumes } = self.request()?;
+        let wanted = |view: &View, row: &ServiceRow| match volumes {
+            true => Ok(Wanted::Nothing),
+            false => Ok(Wanted::stopping_at(view.state.level(), &row.spec)),
+        };
+        self.change_one(id, &format!("force={force}"), wanted).await
     }
 
     async fn stop_group(&self, id: &ServiceId) -> Changed {
-        let AlterService { force } = self.request()?;
-        let plan = |view: &View| {
-            groups::removal_of(&view.state.services, id.as_str()).ok_or_else(|| {
+        let StopService { force, volumes } = self.request()?;
+        let plan = |view: &View| -> Result<Change, Box<Reply>> {
+            let services = &view.state.services;
+            let mut change = groups::removal_of(services, id.as_str()).ok_or_else(|| {
                 let error = format!("group {id} does not exist");
                 Box::new(reply::problem(StatusCode::NOT_FOUND, error, "", ""))
-            })
+            })?;
+            for one in change.services.iter_mut().filter(|_| !volumes) {
+                if let Some(row) = services.service(&one.service) {
+                    one.wanted = Wanted::stopping_at(view.state.level(), &row.spec);
+                }
+            }
+            Ok(change)
         };
         let others = if force {
             Others::Cancel

@@ -44,7 +44,7 @@ impl Call<'_> {
         for one in &mut change.services {
             match &mut one.wanted {
                 Wanted::Spec(spec) | Wanted::Kept(spec) => default_to_auto_rollback(spec),
-                Wanted::Restart | Wanted::Nothing => {}
+                Wanted::Restart | Wanted::Nothing | Wanted::Stopped => {}
             }
         }
     }

@@ -55,7 +55,7 @@ fn among(
         let volume = terms.volume()?;
         let alone = resources.filter(|other| other == resource);
         let wire = to_json(&alone).pop()?;
-        let owner = home_of(&volume.id).and_then(|it| state.services.service_of(it));
+        let owner = home_of(&volume.id).and_then(|it| state.services.volume_owner(it.service));
         let owner = owner.filter(|(id, row)| sight.service(id, &row.spec));
         Some(AgentVolume {
             volume: volume.id.to_string(),

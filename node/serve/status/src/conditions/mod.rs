@@ -236,7 +236,7 @@ table! {
         FAILOVER_BLOCKED = "failover_blocked", "volume",
             "No other agent could take over a service that has `snapshots.failover` and no site.";
         VOLUME_LOST = "volume_lost", "volume",
-            "The agent of a volume with snapshots is gone, and its service waits for a restore.";
+            "The agent of a sized volume, or of a named one with snapshots, is gone, and its service waits for a restore.";
     }
     [images::unavailable], Cluster, Owners {
         IMAGE_UNAVAILABLE = "image_unavailable", "image",
@@ -248,7 +248,7 @@ table! {
     }
     [images::data_at_risk], Workloads, Owners {
         DATA_AT_RISK = "data_at_risk", "service",
-            "A Compose service has no volume for a VOLUME of its image.";
+            "A single instance has no volume for a VOLUME of its image.";
     }
     [standing::problems], Workloads, Owners {
         NEIGHBOUR_CUT_OFF = "neighbour_cut_off", "service",

@@ -324,7 +324,7 @@ fn lost_volume(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> 
         (outlook, "shoal backup restore".to_owned())
     } else {
         (
-            "have no snapshot left; without an off-site backup, they can only start empty"
+            "have no snapshot; their service waits until you restore a backup or give the data up"
                 .to_owned(),
             empty_start,
         )

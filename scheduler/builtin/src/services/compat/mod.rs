@@ -3,6 +3,7 @@
 pub(super) mod level1;
 pub mod level2;
 pub(super) mod level3;
+pub(super) mod level5;
 pub(super) mod texts;
 
 use shoal_api::AgentInfo;

@@ -55,7 +55,7 @@ impl<'a> Graph<'a> {
             let spec = match &change.wanted {
                 Wanted::Spec(spec) | Wanted::Kept(spec) => Some(&**spec),
                 Wanted::Restart => current.spec(&change.service),
-                Wanted::Nothing => None,
+                Wanted::Nothing | Wanted::Stopped => None,
             };
             (&change.service, spec)
         });
@@ -267,7 +267,7 @@ impl Definitions {
         changes: &[ServiceChange],
         level: FormatLevel,
     ) -> BTreeMap<ServiceId, usize> {
-        let removed = changes.iter().filter(|it| it.wanted == Wanted::Nothing);
+        let removed = changes.iter().filter(|it| it.wanted.is_removal());
         let removed =
             removed.filter_map(|it| Some((&it.service, &self.service(&it.service)?.spec)));
         // A site's agents follow its plan, which has no removed service.

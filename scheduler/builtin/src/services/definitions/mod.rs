@@ -232,6 +232,6 @@ impl Definitions {
 }
 
 /// Whether a service was defined in Shoal's own format, and not in Marathon's.
-pub(super) fn has_native_format(spec: &ServiceSpec) -> bool {
+pub(crate) fn has_native_format(spec: &ServiceSpec) -> bool {
     spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes())
 }

@@ -72,11 +72,9 @@ impl Services {
         self.count(&mut changes);
         self.mount_existing_seeds(&mut changes);
         self.check_change(&changes, &groups, now.level)?;
-        self.definitions.check_site_sizes(&changes)?;
-        check_exclusive(&changes)?;
         let version = self.definitions.new_version(now);
         let checked = if undoes.is_none() { &changes[..] } else { &[] };
-        let carries = self.plan_carries(checked, version, now.fleet)?;
+        let carries = self.plan_carries(checked, version, now)?;
         self.check_volumes(checked, now)?;
         let mut layers = self.definitions.layers(&changes, &groups)?;
         layers.extend(self.definitions.stop_layers(&changes, now.level));
@@ -168,10 +166,12 @@ impl Services {
         if known_groups + groups.len() > GROUPS {
             return Err(too_many("groups", GROUPS as u64));
         }
-        match instances > SERVICE_INSTANCES {
-            true => Err(too_many("instances of services", SERVICE_INSTANCES)),
-            false => Ok(()),
+        if instances > SERVICE_INSTANCES {
+            return Err(too_many("instances of services", SERVICE_INSTANCES));
         }
+        self.definitions.check_site_sizes(changes)?;
+        check_exclusive(changes)?;
+        self.volumes.stopped.check_room(changes)
     }
 
     /// Writes the new versions and returns the actions that roll them out.
@@ -190,6 +190,9 @@ impl Services {
             self.update_history(&id, *now);
             if let (Wanted::Nothing, Some(row)) = (&change.wanted, self.service(&change.service)) {
                 self.label_for_trash(row.number, now.level);
+            }
+            if change.wanted == Wanted::Stopped {
+                self.keep_homes(&id, *now);
             }
             self.release_homes(&change, now.level, out);
             self.convert_outcomes(&change, now.time);
@@ -225,7 +228,7 @@ impl Services {
         let known = known.map(|row| (row.number, row.spec.config, self.remaining(row, level)));
         match (wanted, known) {
             (Wanted::Spec(spec) | Wanted::Kept(spec), None) => {
-                let number = self.create(&service, version, Arc::new(*spec), level);
+                let number = self.create(&service, version, Arc::new(*spec), level, out);
                 act(Phase::Start, ActionKind::Start, &service, number);
                 act(Phase::Layer(layer), ActionKind::Scale, &service, number);
             }
@@ -247,11 +250,13 @@ impl Services {
                 self.redefine(&service, version, None);
                 act(Phase::Layer(layer), ActionKind::Restart, &service, number);
             }
-            (Wanted::Nothing, Some((number, ..))) => {
+            (Wanted::Nothing | Wanted::Stopped, Some((number, ..))) => {
                 self.remove(&service, number, layer, out);
                 act(Phase::Stop(layer), ActionKind::Stop, &service, number);
             }
-            (Wanted::Restart | Wanted::Nothing, None) => unreachable!("it was checked"),
+            (Wanted::Restart | Wanted::Nothing | Wanted::Stopped, None) => {
+                unreachable!("it was checked")
+            }
         }
     }
 
@@ -261,10 +266,18 @@ impl Services {
         version: Timestamp,
         spec: Arc<ServiceSpec>,
         level: FormatLevel,
+        out: &mut Vec<Consequence>,
     ) -> u64 {
         self.counters.note_role(&spec);
+        let stopped = self.volumes.stopped.get(id);
+        if stopped.is_some_and(|it| self.recovery.has_newer(id, it.number)) {
+            // The restored ledger has missed that these volumes were removed, and that the service got new ones.
+            self.discard_stopped(id, level, out).expect("it is stopped");
+        }
         let taken_over = self.recovery.take_unknown_number(id, &spec, level);
-        let number = taken_over.unwrap_or_else(|| self.counters.next(Counter::LastService));
+        let stopped = self.take_stopped_number(id);
+        let number =
+            (stopped.or(taken_over)).unwrap_or_else(|| self.counters.next(Counter::LastService));
         let row = ServiceRow {
             number,
             spec: Arc::clone(&spec),
@@ -287,7 +300,10 @@ impl Services {
             gave: None,
         };
         self.definitions.insert(id, row);
-        self.keep_orphans(id, number);
+        // Any instances of a stopped service are terminating.
+        if stopped.is_none() || stopped == taken_over {
+            self.keep_orphans(id, number);
+        }
         number
     }
 
@@ -335,7 +351,9 @@ impl Services {
         for instance in self.instances.select(number, is_due) {
             self.stop(instance, out);
         }
-        self.volumes.retire_homes(number, out);
+        if self.volumes.stopped.get(id).is_none() {
+            self.volumes.retire_homes(number, out);
+        }
         self.remove_orphans(id, number, out);
         self.definitions.remove(id);
         self.sites.remove_override(number);

@@ -9,6 +9,7 @@ use super::change::ChangeSet;
 use crate::reasons::reason;
 use crate::services::compat::level1;
 use crate::services::compat::texts::{CANCELLED, PAUSED};
+use crate::services::definitions::has_native_format;
 use crate::services::{
     ActionKind, Cancel, Consequence, Context, Delay, DeploymentRow, Due, Fate, Others, Pace,
     ServiceChange, Services, Steer, Wanted,
@@ -375,7 +376,11 @@ impl Services {
             let wanted = match spec {
                 Some(spec) => Wanted::Spec(Box::new(self.rollback_target(service, spec))),
                 None if known.is_none() || created == Created::Keep => return None,
-                None => Wanted::Nothing,
+                // Marathon's cancellation destroys the volumes of an app that the deployment has created.
+                None => match &self.service(service)?.spec {
+                    own if has_native_format(own) => Wanted::stopping_at(now.level, own),
+                    _ => Wanted::Nothing,
+                },
             };
             Some(ServiceChange {
                 service: service.clone(),

@@ -22,6 +22,7 @@ pub struct Delegation<'a> {
     previous: Option<(Timestamp, &'a VersionRow)>,
     known: Option<&'a Override>,
     delay: Duration,
+    level: FormatLevel,
 }
 
 impl Services {
@@ -41,6 +42,7 @@ impl Services {
             previous: self.previous(id, configured, now.time),
             known: self.sites.known_override(row.number),
             delay: row.delay.until.since(now.time),
+            level: now.level,
         })
     }
 }
@@ -61,7 +63,7 @@ pub(crate) fn launch(
     };
     let previous = delegation.previous.ok_or_else(String::new);
     let previous = previous.and_then(|(version, row)| {
-        let fitted = check(&row.spec, definition.spec).and_then(|()| {
+        let fitted = check(&row.spec, definition.spec, delegation.level).and_then(|()| {
             let ports = fit_ports(&row.spec, definition.spec, ports)?;
             let built = build(
                 Definition {
@@ -119,7 +121,7 @@ pub(crate) fn tasks(launch: &mut Launch) -> &mut [Arc<TaskSpec>] {
     }
 }
 
-fn check(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), String> {
+fn check(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> Result<(), String> {
     let containers =
         |spec: &ServiceSpec| Vec::from_iter(spec.containers().iter().map(|it| it.name.clone()));
     let networks = |spec: &ServiceSpec| {
@@ -144,7 +146,7 @@ fn check(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), String> {
     if let Some((_, why)) = differences.into_iter().find(|(differs, _)| *differs) {
         return Err(why.to_owned());
     }
-    if let Some(gain) = carry::gains(old, new).first() {
+    if let Some(gain) = carry::gains(old, new, level).first() {
         return Err(format!("does not mount the volume {}", gain.name));
     }
     let fits = |old: &Resources, new: &Resources| match new.contains(old) {

@@ -161,7 +161,8 @@ impl Services {
             fleet: now.fleet,
             total: members.len(),
             stranded: self.stranded(row, now.level, now.fleet),
-            hands_over_directories: self.hands_over_directories(row.number, &row.goal.spec),
+            hands_over_directories: self.hands_over_directories(row.number, &row.goal.spec)
+                || self.hands_over_layer(row.number, now.level),
         };
         let mut actions = rollout.decide(Replica::all(self.indexes.rows(row.number), members));
         if now.bugs.has(shoal_api::Bug::StopBeforeReplacement) {

@@ -187,7 +187,7 @@ pub(super) struct Rollout<'a> {
     pub(super) delayed: BTreeSet<(u32, Generation)>,
     /// The serving instances whose replacement needs an agent that takes no new tasks.
     pub(super) stranded: BTreeSet<InstanceId>,
-    /// Whether the single instance stays with its host directories.
+    /// Whether the single instance stays with its host directories, or with those of a carry-over.
     pub(super) hands_over_directories: bool,
 }
 

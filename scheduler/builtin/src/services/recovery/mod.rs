@@ -2,8 +2,9 @@
 //!
 //! The ledger is then older than the cluster: instances that it lists may be gone, and others may run in their place.
 //! So services start and stop no instance until every known agent has reported, or until [`RECOVERY_HOLD`] has passed.
-//! `orphans` handles what the agents report.
+//! `orphans` handles the tasks that the agents report, and `found` their volumes.
 
+pub(super) mod found;
 pub(super) mod orphans;
 pub(super) mod unknown;
 

@@ -77,6 +77,16 @@ impl Recovery {
         Some(number)
     }
 
+    /// Whether an unknown service at a path is newer than the one with this number.
+    pub(crate) fn has_newer(&self, path: &ServiceId, number: u64) -> bool {
+        self.unknown_at(path).any(|it| it.0 > number)
+    }
+
+    /// Drops what is recorded about a service number that is in use again.
+    pub(crate) fn forget(&mut self, number: u64) {
+        self.unknown.remove(&number);
+    }
+
     fn mark_removed(&mut self, number: u64) {
         let row = UnknownService {
             is_removed: true,
@@ -223,7 +233,8 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         self.instances.stop_removed(path, number, out);
-        let homes = self.volumes.live_homes(number);
+        let is_kept = self.volumes.stopped.lookup(number).is_some();
+        let homes = self.volumes.live_homes(number).filter(|_| !is_kept);
         for home in homes.map(|(home, _)| home).collect::<Vec<_>>() {
             self.volumes.remove_home(home);
         }

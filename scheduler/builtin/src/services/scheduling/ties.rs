@@ -14,6 +14,7 @@ use super::planner::planned;
 use crate::fleet::Fleet;
 use crate::placement::spread::Spread;
 use crate::services::counters::Counter;
+use crate::services::definitions::has_native_format;
 use crate::services::launch::Open;
 use crate::services::transfers::Subject;
 use crate::services::volumes::directories::{Keys, Location, is_single};
@@ -38,7 +39,15 @@ impl Services {
     fn wants_to_stay(&self, id: &ServiceId, spec: &ServiceSpec) -> bool {
         is_single(spec) && !spec.host_directories().is_empty() && {
             let keys = Keys::of(spec);
-            (keys.stay_on_agent).unwrap_or(keys.project.is_some() && !self.is_older(id))
+            let is_default = match self.counters.get(Counter::StaysByDefault) {
+                0 => keys.project.is_some() && !self.is_older(id),
+                // A native file with `standby` asks for a takeover by another agent.
+                _ => {
+                    let has_standby = spec.site().is_some_and(|it| it.standby > 0);
+                    has_native_format(spec) && (keys.project.is_some() || !has_standby)
+                }
+            };
+            keys.stay_on_agent.unwrap_or(is_default)
         }
     }
 

@@ -11,14 +11,16 @@ use serde_json::Value;
 use shoal_api::container::Settings;
 use shoal_api::layer::CarryOver;
 use shoal_api::named::{NamedMount, mounts};
-use shoal_api::{AgentId, InstanceId, ServiceRefusal, ServiceSpec, Timestamp};
+use shoal_api::task::Demand;
+use shoal_api::{AgentId, FormatLevel, InstanceId, ServiceRefusal, ServiceSpec, Timestamp};
 use shoal_ledger::Proto;
 
 use super::layers::{Layer, containers};
 use crate::fleet::Fleet;
 use crate::placement::{ANY_INSTANCE, Filter, Needs, Target};
+use crate::services::compat::level5;
 use crate::services::{
-    Fate, ServiceChange, ServiceRow, Services, Volumes, keeps_layers, supports_level,
+    Context, Fate, ServiceChange, ServiceRow, Services, Volumes, supports_level,
 };
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -70,12 +72,27 @@ fn may_have_volume(spec: &ServiceSpec, sidecar: &str, path: &str) -> bool {
         || (all.filter_map(Value::as_str)).any(|it| is_within(it, path) || is_within(path, it))
 }
 
+/// Whether the new volumes of a container get the data of its predecessor.
+fn takes_data(demands: &[Demand], level: FormatLevel) -> bool {
+    let settings = Settings::among(demands);
+    settings.docker_rules || (settings.anonymous_volumes && !level5::carries_only_compose(level))
+}
+
+fn has_image(spec: &ServiceSpec, sidecar: &str) -> bool {
+    let mut all = spec.containers().iter();
+    let own = all.find(|it| sidecar.is_empty() || *it.name == *sidecar);
+    own.map_or(&spec.task, |it| &it.task).image.is_some()
+}
+
 /// The mounts of `new` that may cover data in the writable layers of `old`.
-pub(crate) fn gains(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Gain> {
+pub(crate) fn gains(old: &ServiceSpec, new: &ServiceSpec, level: FormatLevel) -> Vec<Gain> {
     let mut all = Vec::new();
-    for (sidecar, demands) in containers(new).filter(|(_, it)| Settings::among(it).docker_rules) {
-        let before = containers(old)
-            .find(|(name, it)| *name == sidecar && Settings::among(it).image_environment);
+    for (sidecar, demands) in containers(new).filter(|(_, it)| takes_data(it, level)) {
+        let before = containers(old).find(|(name, it)| {
+            *name == sidecar
+                && (Settings::among(it).image_environment
+                    || (!Settings::among(demands).docker_rules && has_image(old, sidecar)))
+        });
         let Some((_, before)) = before else { continue };
         let gained = mounts(demands).iter().filter(|mount| {
             // A carry-over fills a whole volume, and a seed hides the layer's files from the start.
@@ -187,23 +204,29 @@ impl Volumes {
 }
 
 impl Services {
+    /// Whether the next instance of a service copies data from the stopped one, also in a rollback.
+    pub(crate) fn hands_over_layer(&self, service: u64, level: FormatLevel) -> bool {
+        self.volumes.carry_source(service).is_some() && !level5::carries_only_compose(level)
+    }
+
     /// The carry-overs of a user's change. Refuses one that could not succeed.
     pub(crate) fn plan_carries(
         &self,
         changes: &[ServiceChange],
         version: Timestamp,
-        fleet: &dyn Fleet,
+        now: Context<'_>,
     ) -> Result<Vec<Planned>, ServiceRefusal> {
+        let (fleet, level) = (now.fleet, now.level);
         let (mut all, mut claimed) = (Vec::new(), BTreeMap::new());
         for change in changes {
             let (service, wanted) = (&change.service, &change.wanted);
             let new = wanted
                 .spec()
-                .filter(|it| it.instances > 0 && keeps_layers(it));
+                .filter(|it| it.instances > 0 && containers(it).any(|it| takes_data(it.1, level)));
             let Some((row, new)) = self.service(service).zip(new) else {
                 continue;
             };
-            let Some(plan) = self.plan_carry(row, new, version) else {
+            let Some(plan) = self.plan_carry(row, new, version, level) else {
                 continue;
             };
             let (agent, mut obstacle) = (plan.source.agent, self.carry_obstacle(&plan, new, fleet));
@@ -229,11 +252,12 @@ impl Services {
         row: &ServiceRow,
         new: &ServiceSpec,
         version: Timestamp,
+        level: FormatLevel,
     ) -> Option<Planned> {
         let (source, old) = self.holder(row)?;
         let earlier = self.volumes.gains_of(row.number).iter();
         let earlier = Vec::from_iter(earlier.filter(|it| self.volumes.is_fillable(it, source)));
-        let mut volumes = gains(old, new);
+        let mut volumes = gains(old, new, level);
         if volumes.is_empty() && self.volumes.carry_source(row.number).is_none() {
             return None;
         }

@@ -294,6 +294,11 @@ impl Services {
         }
     }
 
+    /// Makes `stay_on_agent` the default of every native service. Their running instances are already recorded.
+    pub fn stay_by_default(&mut self) {
+        self.counters.set(Counter::StaysByDefault, 1);
+    }
+
     /// Follows the creation, the change or the removal of a service.
     pub(crate) fn redefine_directories(
         &mut self,

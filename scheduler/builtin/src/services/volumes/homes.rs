@@ -5,14 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, InstanceId, Timestamp};
 use shoal_ledger::{Proto, Row};
 
 use super::reservations::has_data;
 use super::transfers::Subject;
 use crate::fleet::Fleet;
+use crate::services::compat::level5;
 use crate::services::row::ids_of;
-use crate::services::{Claim, Consequence, Due, Moment, ServiceRow, Services, Volumes};
+use crate::services::{Claim, Consequence, Context, Due, Moment, ServiceRow, Services, Volumes};
 
 /// The delay before retrying to destroy volumes whose agent is unavailable. Source: ours.
 const WIPE_RETRY: Duration = Duration::from_secs(30);
@@ -136,8 +138,8 @@ impl Volumes {
         }
     }
 
-    /// Gives up the homes on a removed agent. Those with snapshots wait for a restore.
-    pub fn lose_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
+    /// Gives up the homes on a removed agent, apart from those that can wait for a restore.
+    pub(crate) fn give_up_homes_on(&mut self, agent: AgentId, out: &mut Vec<Consequence>) {
         let on_agent = self.homes.iter().filter(|(_, row)| row.agent == agent);
         let on_agent =
             on_agent.filter(|(home, row)| row.doomed || !self.transfers.can_restore(**home));
@@ -193,6 +195,17 @@ impl Volumes {
         self.homes.update(&home, |row| row.agent = agent);
     }
 
+    /// Records a home that an agent has reported, and that no instance uses.
+    pub(crate) fn add_vacant(&mut self, home: InstanceId, agent: AgentId, index: u32) {
+        let row = HomeRow {
+            agent,
+            tenant: None,
+            doomed: false,
+        };
+        self.homes.insert(home, row);
+        self.set_home_index(home, index);
+    }
+
     /// Records an orphan as the tenant of a home. A mark for removal stays.
     pub(crate) fn adopt(&mut self, home: InstanceId, agent: AgentId, orphan: InstanceId) {
         let row = HomeRow {
@@ -245,6 +258,22 @@ impl Services {
                     || (self.recovery.was_restored() && exists(*home, row.agent)))
         });
         (homes.filter_map(|(home, _)| self.volumes.index_of_home(home))).collect()
+    }
+
+    /// Follows the removal of an agent. The instance of a lost home waits for a restore, or until an operator gives the
+    /// data up. The homes of system services belong to their agent, and are dropped with it.
+    pub fn lose_homes_on(&mut self, agent: AgentId, now: Context<'_>, out: &mut Vec<Consequence>) {
+        let lost = self.volumes.homes().filter(|(home, row)| {
+            row.agent == agent
+                && !row.doomed
+                && !level5::replaces_lost_volumes(now.level)
+                && (self.volume_owner(home.service))
+                    .is_some_and(|(_, it)| it.spec.kind != ServiceKind::Everywhere)
+        });
+        for home in Vec::from_iter(lost.map(|(home, _)| *home)) {
+            self.note_snapshots(&Subject::Home(home), now.fleet);
+        }
+        self.volumes.give_up_homes_on(agent, out);
     }
 
     /// Schedules another attempt to destroy a home.

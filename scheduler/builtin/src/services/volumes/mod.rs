@@ -11,6 +11,7 @@ pub(super) mod reservations;
 pub(super) mod reserved;
 pub(super) mod resize;
 mod seeds;
+pub(super) mod stopped;
 pub mod transfers;
 pub(super) mod trash;
 
@@ -27,6 +28,7 @@ use directories::Directories;
 use homes::{HomeIndexRow, HomeRow};
 use layers::LayersRow;
 use named::NamedVolumes;
+use stopped::Stopped;
 use transfers::{Subject, Transfers};
 use trash::TrashMoves;
 
@@ -50,6 +52,8 @@ pub struct Volumes {
     generations: Table<String, Proto<VolumeGeneration>>,
     pub named: NamedVolumes,
     pub directories: Directories,
+    /// The stopped services whose homes remain.
+    pub stopped: Stopped,
     /// Moves and restores.
     pub transfers: Transfers,
     /// The volumes that are on their way to a trash.
@@ -66,6 +70,7 @@ impl Default for Volumes {
             generations: Table::new(section(71)),
             named: NamedVolumes::default(),
             directories: Directories::default(),
+            stopped: Stopped::default(),
             transfers: Transfers::default(),
             trash: TrashMoves::default(),
         }
@@ -74,7 +79,7 @@ impl Default for Volumes {
 
 tables!(
     Volumes: homes = 13, home_indexes = 16, kept_layers = 62, carries = 63, generations = 71; named,
-    directories, transfers, trash
+    directories, stopped, transfers, trash
 );
 
 impl Volumes {

@@ -7,16 +7,16 @@ use shoal_api::container::Settings;
 use shoal_api::named::Binding;
 use shoal_api::service::ServiceKind;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
-use shoal_api::{AgentId, ServiceRefusal, ServiceSpec, named};
+use shoal_api::{AgentId, FormatLevel, ServiceRefusal, ServiceSpec, named};
 use shoal_ledger::{Proto, Table};
 
 use super::transfers::Subject;
-use crate::fleet::Fleet;
 use crate::limits::NAMED_VOLUMES;
 use crate::placement::spread::Spread;
+use crate::services::compat::level5;
 use crate::services::row::AgentRef;
 use crate::services::snapshot::tables;
-use crate::services::{ServiceRow, Volumes, section};
+use crate::services::{Context, ServiceRow, Volumes, keeps_layers, section};
 
 const TABLE: u16 = 36;
 
@@ -147,7 +147,7 @@ fn has_same_agents(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 }
 
 /// Refuses a definition whose instances would share an anonymous volume.
-fn check_anonymous(spec: &ServiceSpec) -> Result<(), String> {
+fn check_anonymous(spec: &ServiceSpec, level: FormatLevel) -> Result<(), String> {
     let mut all = spec
         .containers()
         .iter()
@@ -155,8 +155,13 @@ fn check_anonymous(spec: &ServiceSpec) -> Result<(), String> {
         .chain([&spec.demands]);
     let is_replicated = spec.instances > 1 || matches!(spec.kind, ServiceKind::Scaled(_));
     if is_replicated && all.any(|it| Settings::among(it).anonymous_volumes) {
-        let why = "several instances cannot share an anonymous volume; set `deploy.replicas` in the Compose file and apply it, which gives each instance a temporary directory";
-        return Err(why.to_owned());
+        let key = match keeps_layers(spec) || level5::carries_only_compose(level) {
+            true => "`deploy.replicas` in the Compose file",
+            false => "`instances` in its file",
+        };
+        return Err(format!(
+            "several instances cannot share an anonymous volume; set {key} and apply it, which gives each instance a temporary directory"
+        ));
     }
     Ok(())
 }
@@ -189,9 +194,10 @@ impl Volumes {
         &self,
         row: Option<&ServiceRow>,
         new: &ServiceSpec,
-        fleet: &dyn Fleet,
+        now: Context<'_>,
     ) -> Result<(), String> {
-        check_anonymous(new)?;
+        check_anonymous(new, now.level)?;
+        let fleet = now.fleet;
         if new.named_volumes().next().is_none()
             || row.is_some_and(|row| has_same_agents(&row.spec, new))
         {

@@ -171,6 +171,7 @@ mod tests {
     use crate::placement::Cause;
     use crate::services::scheduling::planner;
     use crate::services::tests::{World, id, operate, spec};
+    use crate::services::transfers::{Subject, set_snapshotted};
     use crate::services::{Claim, Consequence, Scale, ServicesCommand, obstacles};
 
     fn database(config: u64) -> ServiceSpec {
@@ -326,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_waits_for_its_volume_until_the_agent_is_gone() {
+    fn an_instance_waits_for_its_volume_until_it_is_given_up() {
         let (mut world, mut down, mut other) = (World::new(0), machine(), machine());
         other.0.number = 2;
         world.set(&[("/db", database(1))]).unwrap();
@@ -343,7 +344,19 @@ mod tests {
         let found = obstacles(&world.services, &id("/db"), free, now);
         assert_eq!(found, [Some(Cause::Scarce("volumes"))]);
         let mut out = Vec::new();
-        world.services.volumes.lose_homes_on(down.0, &mut out);
+        let mut earlier = world.services.clone();
+        world.services.lose_homes_on(down.0, now, &mut out);
+        assert_eq!(out, []);
+        let mut moment = world.now;
+        moment.level = FormatLevel(5);
+        earlier.lose_homes_on(down.0, moment.with(&fleet), &mut out);
+        assert_eq!(
+            std::mem::take(&mut out),
+            [Consequence::Wipe(first.instance, down.0)]
+        );
+        world.services.volumes.mark_lost(down.0);
+        let give_up = set_snapshotted(&Subject::Home(first.instance), false);
+        world.services.apply(now, give_up, &mut out).unwrap();
         assert_eq!(out, [Consequence::Wipe(first.instance, down.0)]);
         world.services.volumes.remove_home(first.instance);
         let second = run(&mut world, &mut other);

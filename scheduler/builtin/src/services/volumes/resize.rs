@@ -179,6 +179,7 @@ impl Services {
         for change in changes {
             let row = self.service(&change.service);
             self.volumes.check_constraints(row, change, now)?;
+            self.check_adoption(change, now)?;
         }
         let mut free = BTreeMap::new();
         for change in changes {
@@ -190,9 +191,7 @@ impl Services {
                 )
             };
             let row = self.service(service);
-            self.volumes
-                .check_named(row, new, now.fleet)
-                .map_err(refusal)?;
+            self.volumes.check_named(row, new, now).map_err(refusal)?;
             if let Some(row) = row.filter(|row| row.spec.has_volumes() || new.has_volumes()) {
                 self.check_data(service, row, new).map_err(refusal)?;
                 self.check_room(row, new, now.fleet, &mut free)
@@ -200,6 +199,32 @@ impl Services {
             }
         }
         Ok(())
+    }
+
+    /// Refuses a new service that could not use the volumes of the stopped one at its path.
+    fn check_adoption(
+        &self,
+        change: &ServiceChange,
+        now: Context<'_>,
+    ) -> Result<(), ServiceRefusal> {
+        let id = &change.service;
+        let Some((row, new)) = self.volumes.stopped.get(id).zip(change.wanted.spec()) else {
+            return Ok(());
+        };
+        let excluded = self.volumes.check_constraints(Some(row), change, now);
+        let checked = excluded
+            .map_err(|_| {
+                "the new constraints exclude their agent; apply the earlier ones".to_owned()
+            })
+            .and_then(|()| self.volumes.check_named(Some(row), new, now))
+            .and_then(|()| self.check_data(id, row, new));
+        checked.map_err(|why| {
+            let message = format!(
+                "service '{id}' was stopped and has kept its sized volumes, and {why}. To start without them, run \
+                 `shoal volumes remove {id}`"
+            );
+            ServiceRefusal::Volume(message.into())
+        })
     }
 
     fn check_data(

@@ -165,9 +165,9 @@ impl TrashMoveRow {
 }
 
 impl Services {
-    /// The owner of a home's volumes; `None` once its service is removed.
+    /// The owner of a home's volumes; `None` once its service is removed with them.
     pub fn owner_of(&self, home: InstanceId) -> Option<VolumeOwner> {
-        let (id, row) = self.service_of(home)?;
+        let (id, row) = self.volume_owner(home.service)?;
         let users = row.spec.users();
         let mut users: Vec<String> = users.map(|user| user.unwrap_or("").to_owned()).collect();
         users.sort_unstable();

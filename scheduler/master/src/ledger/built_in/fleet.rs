@@ -180,13 +180,16 @@ impl Applier<'_> {
         result
     }
 
-    /// Records the host directories of running instances, if the level has just reached that feature.
+    /// Records the host directories of running instances, and which services stay with them, as the raised level requires.
     pub(crate) fn begin_directories(&mut self, before: FormatLevel) {
         let (level, feature) = (self.state.level(), Feature::HostDirectories);
         if level.supports(feature) && !before.supports(feature) {
             self.change_services(|services, now, _| {
                 services.begin_directories(Moment { level, ..*now }.with(now.fleet));
             });
+        }
+        if level.supports(Feature::Rules6) {
+            self.state.services.stay_by_default();
         }
     }
 

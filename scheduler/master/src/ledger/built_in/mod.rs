@@ -152,6 +152,10 @@ impl Applier<'_> {
             self.keep_written_copy(agent, &volume);
             return Outcome::Deployed(Ok(None));
         }
+        if let ServicesCommand::AdoptVolumes(found) = &command {
+            self.adopt_found_volumes(&found.0);
+            return Outcome::Deployed(Ok(None));
+        }
         if let ServicesCommand::RemoveVolume(name) = command {
             return Outcome::Deployed(self.remove_named_volume(name));
         }

@@ -8,7 +8,7 @@ use shoal_api::service::Verdict;
 use shoal_api::task::Demand;
 use shoal_api::{Feature, FormatLevel};
 use shoal_builtin::jobs::arguments;
-use shoal_builtin::services::ServiceChange;
+use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
 use shoal_offers::{AgentOrder, OffersCommand};
 
@@ -149,6 +149,9 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         ServicesCommand::Prefetched(_) => Feature::Prefetch.level(),
         ServicesCommand::Transfer(command) => command.0.feature().level(),
         ServicesCommand::RemoveVolume(_) => Feature::VolumeCopies.level(),
+        ServicesCommand::DiscardStopped(_) | ServicesCommand::AdoptVolumes(_) => {
+            Feature::Rules6.level()
+        }
         ServicesCommand::Override(_) => Feature::Overrides.level(),
         ServicesCommand::Attribute(it) if it.0.label.is_some() => Feature::ApplySets.level(),
         ServicesCommand::Attribute(_) => Feature::ReleaseAuthors.level(),
@@ -161,8 +164,11 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
     }
 }
 
-/// The level of a definition's tasks, from the first level whose masters check it.
+/// The level of a definition's tasks, from the first level whose masters check it, or of a removal that keeps volumes.
 fn of_tasks(change: &ServiceChange) -> Option<FormatLevel> {
+    if change.wanted == Wanted::Stopped {
+        return Some(Feature::Rules6.level());
+    }
     let spec = change.wanted.spec()?;
     let for_masters = spec.demands.iter().filter(|it| it.is_for_masters());
     let level = for_masters

@@ -65,6 +65,8 @@ pub(crate) fn may_add_system_service(command: &ServicesCommand) -> bool {
         | ServicesCommand::SetDark(_)
         | ServicesCommand::Transfer(_)
         | ServicesCommand::RemoveVolume(_)
+        | ServicesCommand::DiscardStopped(_)
+        | ServicesCommand::AdoptVolumes(_)
         | ServicesCommand::Override(_)
         | ServicesCommand::AdoptGenerations(_)
         | ServicesCommand::Verified(_)

@@ -23,6 +23,7 @@ pub fn volumes_on(state: &State, agent: AgentId) -> impl Iterator<Item = Subject
     let services = &state.services;
     let homes = services
         .services()
+        .chain(services.volumes.stopped.iter())
         .flat_map(|(_, row)| services.homes_of(row.number));
     let named = services
         .volumes

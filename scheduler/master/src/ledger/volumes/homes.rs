@@ -18,7 +18,7 @@ impl Applier<'_> {
         }
     }
 
-    /// Forgets the homes on a removed agent. Those on a machine that is down for maintenance are kept.
+    /// Follows the loss of the homes on a removed agent. Those on a machine that is down for maintenance are not lost.
     pub(crate) fn forget_lost_homes(&mut self, agent: AgentId) {
         let offers = &self.state.offers;
         // This runs for every offer, so the cheap checks come first.
@@ -29,9 +29,7 @@ impl Applier<'_> {
             return;
         }
         self.state.services.volumes.trash.forget_agent(agent);
-        let mut out = Vec::new();
-        self.state.services.volumes.lose_homes_on(agent, &mut out);
-        self.apply_consequences(out);
+        self.change_services(|services, now, out| services.lose_homes_on(agent, now, out));
     }
 
     /// Releases the obsolete homes of a pod once its executor, which held their resources, has exited.

@@ -234,8 +234,8 @@ impl State {
     pub(crate) fn is_of_system_service(&self, subject: &Subject) -> bool {
         let row = subject
             .home()
-            .and_then(|home| self.services.numbered(home.service));
-        row.is_some_and(|row| row.spec.kind == ServiceKind::Everywhere)
+            .and_then(|home| self.services.volume_owner(home.service));
+        row.is_some_and(|(_, row)| row.spec.kind == ServiceKind::Everywhere)
     }
 
     /// The tasks and executors on an agent that hold any of these volumes.

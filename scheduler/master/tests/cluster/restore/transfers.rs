@@ -288,7 +288,7 @@ fn after_gone_an_instance_with_snapshots_waits_for_the_restore() {
 }
 
 #[test]
-fn deleting_the_last_snapshot_of_a_lost_volume_starts_with_a_new_one() {
+fn giving_up_a_lost_volume_starts_with_a_new_one() {
     let mut world = World::with_database();
     let volumes = world.volumes();
     world.lose_source();

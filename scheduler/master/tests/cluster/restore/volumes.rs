@@ -8,7 +8,8 @@ use shoal_api::session::SessionRefusal;
 use shoal_api::task::Demand;
 use shoal_api::trash::{OwnedVolume, VolumeOwner};
 use shoal_builtin::extension::WORKLOAD_PREFIX;
-use shoal_builtin::services::Cancel;
+use shoal_builtin::services::transfers::set_snapshotted;
+use shoal_builtin::services::{Cancel, FoundVolume, FoundVolumes};
 use shoal_offers::AgentOrder;
 
 use super::*;
@@ -326,4 +327,109 @@ fn a_replacement_with_an_unwritten_copy_yields_to_a_late_write() {
         Vec::from_iter(copies(&world).into_iter().map(|it| it.2)),
         [first.2]
     );
+}
+
+fn reserved_cpus(world: &World) -> i64 {
+    let agents = world.state().offers.agents();
+    let all = agents.map(|(_, it)| it.info.resources.filter(|it| it.terms.is_some()));
+    all.map(|it| it.scalar("cpus").0).sum()
+}
+
+#[test]
+fn a_stopped_service_keeps_its_sized_volumes_until_they_are_discarded() {
+    let mut world = World::new();
+    let with = |instances| ServiceSpec {
+        instances,
+        ..sized(&[("data", 64)], 1)
+    };
+    world.apply(with(2));
+    world.apply(with(1));
+    let first = copies(&world);
+    world.change(Wanted::Stopped);
+    assert_eq!((disk(&world), reserved_cpus(&world)), ((0, 128), 0));
+    for other in [sized(&[("dtaa", 64)], 2), web(1, 3)] {
+        let create = set(&world, &[("/web", other)]);
+        assert_refused(&mut world, create, "`shoal volumes remove /web`");
+    }
+    world.restore_and_converge(world.backup());
+    world.apply(with(1));
+    assert_eq!(
+        (copies(&world), reserved_cpus(&world)),
+        (first.clone(), 100)
+    );
+    world.change(Wanted::Stopped);
+    assert!(world.services().volumes.trash.is_idle());
+    world.command(ServicesCommand::DiscardStopped(path()));
+    assert!(disk(&world) == (0, 0) && !world.services().volumes.trash.is_idle());
+    world.apply(with(1));
+    assert_eq!(copies(&world).difference(&first).count(), 1);
+}
+
+#[test]
+fn cancelling_the_deployment_that_adopts_volumes_keeps_them() {
+    let mut world = World::new();
+    world.apply(sized(&[("data", 64)], 1));
+    let first = copies(&world);
+    world.change(Wanted::Stopped);
+    world.first_state = TaskState::Starting;
+    world.apply(sized(&[("data", 64)], 1));
+    let (deployment, _) = world.services().deployments().last().unwrap();
+    let how = Cancel::Revert;
+    world.command(ServicesCommand::Cancel { deployment, how });
+    world.apply(sized(&[("data", 64)], 1));
+    assert_eq!(copies(&world), first);
+}
+
+#[test]
+fn the_instance_of_a_lost_sized_volume_waits_until_it_is_given_up() {
+    for is_stopped in [false, true] {
+        let mut world = World::new();
+        world.apply(sized(&[("data", 64)], 1));
+        let at = copies(&world).first().unwrap().0;
+        if is_stopped {
+            world.change(Wanted::Stopped);
+        }
+        world.agents[at].tasks.clear();
+        let agent = world.agents[at].id.unwrap();
+        let gone = Request::OrderAgent(AgentOrder::Gone { agent });
+        world.cluster.ask(world.cluster.leader(), gone);
+        world.apply(sized(&[("data", 64)], 1));
+        world.pass(10);
+        assert_eq!(world.tasks().len(), 0);
+        let lost = world.services().volumes.transfers.lost().next().unwrap();
+        world.command(set_snapshotted(&lost, false));
+        world.pass(5);
+        assert_eq!(world.serving().len(), 1);
+    }
+}
+
+#[test]
+fn a_restored_ledger_learns_idle_volumes_from_their_agent() {
+    for spec in [sized(&[("data", 64)], 1), sharing(&["/x"], 1)] {
+        for (knows_service, is_reported) in [(false, false), (false, true), (true, true)] {
+            let mut world = World::new();
+            let suspended = ServiceSpec {
+                instances: 0,
+                ..spec.clone()
+            };
+            if knows_service {
+                world.apply(suspended.clone());
+            }
+            let backup = world.backup();
+            world.apply(spec.clone());
+            let first = copies(&world);
+            let own = &world.agents[first.first().unwrap().0];
+            let (agent, task) = (own.id.unwrap(), &own.tasks.values().next().unwrap().0.spec);
+            let found = FoundVolume::of_task(task, &task.resources);
+            let report = FoundVolumes::command(agent, found.into_iter().map(|it| it.1).collect());
+            world.apply(suspended);
+            world.restore_and_converge(backup);
+            for _ in 0..2 * usize::from(is_reported) {
+                world.command(report.clone());
+            }
+            world.apply(spec.clone());
+            assert_eq!(copies(&world).len(), 1);
+            assert_eq!(copies(&world) == first, is_reported);
+        }
+    }
 }

@@ -189,6 +189,37 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
+    /// Gives an agent the volumes that it has on its disk, with their reservations and their numbers. Returns false, and
+    /// changes nothing, if it lacks the room.
+    pub fn reinstate(
+        &mut self,
+        agent: AgentId,
+        volumes: Resources,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let conversion = Conversion {
+            consumed: volumes.as_configured().into_owned(),
+            converted: volumes,
+        };
+        let free = self.agents.get(&agent).map(|row| row.free.clone());
+        let offers =
+            free.and_then(|it| self.offers.needed_for(agent, it, &conversion.consumed).ok());
+        let Some(offers) = offers.filter(|_| self.agents.convert(agent, &conversion).is_ok())
+        else {
+            return false;
+        };
+        for id in offers {
+            self.rescind_one(id, effects);
+        }
+        self.agents
+            .update(agent, |row| conversion.convert(&mut row.free))
+            .expect("the agent was found")
+            .expect("the conflicting offers were rescinded");
+        effects.push(Effect::AgentChanged { agent });
+        self.enforce_limits(effects);
+        true
+    }
+
     fn rescind_and_filter(&mut self, id: OfferId, effects: &mut Vec<Effect>) {
         let row = self.offers.get(&id).expect("the offer is outstanding");
         let offer = row.offer.clone();

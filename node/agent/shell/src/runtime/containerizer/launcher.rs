@@ -348,6 +348,11 @@ impl Launcher {
             let made = self.sandboxes.make_volume(volume, identity);
             made.map_err(|error| format!("cannot set up {}: {error}", volume.display()))?;
         }
+        let spec = &spawn.assignment.spec;
+        for held in [&spec.resources, &spawn.host_volumes] {
+            let described = self.sandboxes.describe_volumes(spec, held);
+            described.map_err(|error| format!("cannot record a volume: {error}"))?;
+        }
         volumes.extend(shared);
         let named = spawn.assignment.spec.named_volumes().iter();
         volumes.extend(named.map(|it| self.sandboxes.named(it)));

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use shoal_api::named::NamedMount;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Resources, TaskSpec, Terms};
+use shoal_builtin::services::FoundVolume;
 use shoal_keeper::protocol::Identity;
 use shoal_volumes::KnownVolumes;
 
@@ -198,6 +199,19 @@ impl Sandboxes {
     /// The volumes that this agent has created or received.
     pub(crate) fn known(&self) -> KnownVolumes {
         KnownVolumes::new(&self.root)
+    }
+
+    /// Stores what a restored cluster needs to find the volumes of a task. `held` has the sized ones.
+    ///
+    /// # Errors
+    /// An I/O error.
+    pub(crate) fn describe_volumes(&self, task: &TaskSpec, held: &Resources) -> io::Result<()> {
+        for (terms, found) in FoundVolume::of_task(task, held) {
+            if let Some(folder) = self.volume(&terms) {
+                self.known().describe(&folder, &found)?;
+            }
+        }
+        Ok(())
     }
 
     /// Records the volumes on the root disk and on the disks among `resources`. Releases before 0.4 recorded none.

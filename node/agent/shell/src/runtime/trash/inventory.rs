@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
+use shoal_volumes::KnownVolumes;
+
 use crate::lock::lock;
 
 /// The sources of an agent's inventory. Clones share them.
 #[derive(Clone, Debug)]
 pub struct InventorySources {
-    directories: [PathBuf; 2],
+    directories: [PathBuf; 3],
     /// At most one for each series of the site.
     failures: Arc<Mutex<BTreeMap<String, String>>>,
 }
@@ -18,7 +20,7 @@ pub struct InventorySources {
 /// Changes with the inventory. An agent that has never had one has the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InventoryStamp {
-    modified: [Option<SystemTime>; 2],
+    modified: [Option<SystemTime>; 3],
     /// Why the latest scheduled snapshot failed, by series.
     pub failures: BTreeMap<String, String>,
 }
@@ -26,7 +28,8 @@ pub struct InventoryStamp {
 impl InventorySources {
     pub(super) fn new(data: &Path) -> InventorySources {
         InventorySources {
-            directories: ["volumes/snapshots", super::TRASH].map(|it| data.join(it)),
+            directories: ["volumes/snapshots", super::TRASH, KnownVolumes::DIRECTORY]
+                .map(|it| data.join(it)),
             failures: Arc::default(),
         }
     }
@@ -40,7 +43,7 @@ impl InventorySources {
         };
     }
 
-    /// The current stamp. It costs two `stat` calls.
+    /// The current stamp. It costs three `stat` calls.
     pub fn stamp(&self) -> InventoryStamp {
         let modified = self
             .directories

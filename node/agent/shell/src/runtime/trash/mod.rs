@@ -13,6 +13,7 @@ use shoal_api::named::NamedMount;
 use shoal_api::task::Assignment;
 use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{TaskKey, TaskSpec};
+use shoal_builtin::services::FoundVolume;
 use shoal_client::copy::{self, Failure, Fence, Target};
 use shoal_client::trash::{Entry, Reason};
 use shoal_volumes::archive::{self, Privileges};
@@ -64,6 +65,14 @@ impl VolumeTrash {
         .recovered()
     }
 
+    /// The volumes that tasks of services and jobs have used on this agent, and that have not been removed.
+    ///
+    /// # Errors
+    /// An I/O error.
+    pub fn volumes(&self) -> io::Result<Vec<FoundVolume>> {
+        self.sandboxes.known().descriptions()
+    }
+
     /// Moves a destroyed volume to the trash. Repeating it changes nothing.
     ///
     /// Returns false for a diverged volume that is missing. The caller repeats the request until its disk is back.
@@ -83,9 +92,9 @@ impl VolumeTrash {
         if directory.try_exists()? {
             super::sandbox::tombstones::record(&self.sandboxes.root, &directory)?;
             self.sandboxes.known().forget(&directory)?;
-            let id = self
-                .store_for(volume)
-                .put(&directory, entry(volume, reason))?;
+            // The master has printed this id for a removal.
+            let id = Entry::id_of(&volume.terms).filter(|_| disposal == Disposal::Removed);
+            let id = (self.store_for(volume)).put_as(id, &directory, entry(volume, reason))?;
             tracing::info!(id, service, "moved a volume to the trash");
         } else if self.sandboxes.known().is_missing(&directory) {
             if disposal == Disposal::Diverged {

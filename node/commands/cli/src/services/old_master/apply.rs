@@ -2,7 +2,7 @@
 
 use shoal_client::client::Client;
 use shoal_client::secrets::NewValue;
-use shoal_host::failure::Failure;
+use shoal_host::failure::{Exit, Failure};
 use shoal_spec::read::{Kind, MultiSite};
 use shoal_v1::placement::PlanRequest;
 
@@ -49,6 +49,15 @@ pub(in crate::services) fn prepare_apply(
     planned: &Planned,
     flags: ChangeFlags,
 ) -> Result<(), Failure> {
+    // Below format level 6, a removal moves sized volumes to the trash.
+    let mut orphans = planned.removed.iter();
+    if let Some(id) = orphans.find(|it| !super::removal::notes(client, it).is_empty()) {
+        return Err(Failure::new(
+            Exit::Failed,
+            format!("{id} has sized volumes, which this cluster would remove with it"),
+            format!("run `shoal upgrade finalize`, or `shoal stop --wait {id}` first"),
+        ));
+    }
     for (name, value) in &preparation.secrets {
         let stored = client.post(
             &format!("{}/set", name.route()),

@@ -62,7 +62,7 @@ fn describe(service: &str, preview: &Preview) -> Vec<String> {
     let mut lines: Vec<String> = lines.collect();
     if agents.keys().any(|fate| *fate != Fate::Deleted) {
         lines.push(format!(
-            "to get the data back, run `shoal trash list --service {service}` and `shoal trash restore ID`"
+            "`shoal trash list --service {service}` shows the data with the reason `removed`"
         ));
     }
     lines

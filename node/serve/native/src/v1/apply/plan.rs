@@ -158,10 +158,11 @@ impl Planner {
                 && !changes::is_in_progress(services, it, None)
         });
         for id in &all.removed {
+            let row = services.service(id);
             let change = ServiceChange {
                 service: id.clone(),
-                known: services.service(id).map(|row| row.version),
-                wanted: Wanted::Nothing,
+                known: row.map(|row| row.version),
+                wanted: row.map_or(Wanted::Nothing, |it| Wanted::stopping(&it.spec)),
             };
             changes::may_change_service(&self.api.policy, &self.caller, &self.view.state, &change)?;
             changes.extend(change.known.map(|_| change));

@@ -4,6 +4,7 @@
 
 pub(super) mod named;
 mod relay;
+mod stopped;
 mod volumes;
 
 use std::sync::Arc;
@@ -97,7 +98,7 @@ async fn find_entry(
 ) -> Result<(AgentId, Entry), Box<Reply>> {
     let found = entries(call, view).await?;
     let mut entries = found.entries.into_iter();
-    entries.find(|(_, entry)| entry.id == id).ok_or_else(|| {
+    entries.rfind(|(_, entry)| entry.id == id).ok_or_else(|| {
         let why = match found.unreachable.join(", ").as_str() {
             "" => format!("trash entry {id} does not exist"),
             names => format!("trash entry {id} was not found; unreachable agents: {names}"),

@@ -22,7 +22,12 @@ pub(super) fn full_name(text: &str) -> String {
     format!("/{}", text.trim_matches('/'))
 }
 
-fn describe(view: &View, name: &str, agent: AgentId, used_by: Vec<String>) -> NamedVolume {
+pub(super) fn describe(
+    view: &View,
+    name: &str,
+    agent: AgentId,
+    used_by: Vec<String>,
+) -> NamedVolume {
     let offers = &view.state.offers;
     let absent = if offers.is_down(agent) {
         "down"
@@ -68,6 +73,7 @@ pub(in crate::v1) fn named_volumes(call: &Call<'_>, view: &View) -> NamedVolumeL
     });
     NamedVolumeList {
         named_volumes: all.collect(),
+        kept_volumes: super::stopped::list(call, view),
     }
 }
 
@@ -101,6 +107,14 @@ pub(in crate::v1) fn own_named(
 
 pub(super) async fn remove_named(call: &Call<'_>, view: &View, name: &str) -> Outcome {
     let name = full_name(name);
+    let stopped = super::stopped::named(&view.state, &name);
+    let is_removable = || {
+        view.state.services.volumes.named.get(&name).is_some()
+            && view.state.check_unused(&name).is_ok()
+    };
+    if !stopped.is_empty() && !is_removable() {
+        return super::stopped::discard(call, view, &name, &stopped).await;
+    }
     let lost = lost::of_service(&view.state, &name);
     if !lost.is_empty() && view.state.services.volumes.named.get(&name).is_none() {
         return crate::v1::volume_data::lost::give_up(call, view, name, &lost).await;

@@ -55,7 +55,7 @@ pub(super) fn host_directory_left(case: &mut Case) {
         let volumes = "volumes = [{ path = 'data', host = '/srv/web' }]";
         service(
             "web",
-            &format!("{volumes}\nconstraints = ['hostname == {agent}']"),
+            &format!("{volumes}\ninstances = 2\nconstraints = ['hostname == {agent}']"),
         )
     };
     case.add("b");

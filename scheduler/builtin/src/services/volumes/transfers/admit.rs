@@ -102,7 +102,7 @@ impl Services {
         }
         let mut changes = Vec::new();
         for service in self.services_using(subjects.iter().cloned()) {
-            let (id, row) = self.lookup(service).ok_or("the service is unknown")?;
+            let (id, row) = self.volume_owner(service).ok_or("the service is unknown")?;
             let homes = self.volumes.destinations(service);
             let (moving, staying): (Vec<_>, Vec<_>) =
                 homes.partition(|(home, _)| subjects.contains(&Subject::Home(*home)));

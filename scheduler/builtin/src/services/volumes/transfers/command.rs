@@ -293,7 +293,7 @@ pub fn progress(id: u64, attempt: u64, copied_bytes: u64, total_bytes: u64) -> S
     command(id, attempt, Kind::Progress(body))
 }
 
-/// Records whether a subject has snapshots. If it has and its agent is gone, its instance waits for a restore.
+/// Records whether a subject has snapshots. For a lost home, false gives the data up, and its instance starts empty.
 pub fn set_snapshotted(subject: &Subject, has_snapshots: bool) -> ServicesCommand {
     match has_snapshots {
         true => command(0, 0, Kind::HasSnapshots(subject.key())),

@@ -76,7 +76,7 @@ impl Volumes {
         }
     }
 
-    /// Without snapshots, an instance whose agent is gone starts with empty volumes.
+    /// Also gives up a lost home, whose instance then starts with empty volumes.
     pub(super) fn forget_snapshots(&mut self, subject: &Subject, out: &mut Vec<Consequence>) {
         let row = self.transfers.snapshotted.remove(&subject.key());
         if let Some(home) = subject.home()

@@ -38,7 +38,7 @@ pub struct Transfers {
     ended: Table<u64, Proto<Transfer>>,
     /// By agent and the key of the subject.
     superseded: Table<(AgentId, String), Proto<VolumeCopy>>,
-    /// The authoritative copy of each subject that has snapshots. The row outlasts the agent.
+    /// The authoritative copy of each subject that has snapshots, and of each home that is lost. The row outlasts the agent.
     snapshotted: Table<String, Proto<VolumeCopy>>,
 }
 

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, Mode, OFlags, RenameFlags, openat, renameat_with, statat};
 use rustix::io::Errno;
+use shoal_api::Resources;
 use shoal_api::seed::seeds;
 use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
@@ -72,7 +73,8 @@ impl Launcher {
             provided
                 .map_err(|error| format!("cannot set up the volume {}: {error}", mount.name))?;
         }
-        Ok(())
+        let described = self.sandboxes.describe_volumes(spec, &Resources::new());
+        described.map_err(|error| format!("cannot record a volume: {error}"))
     }
 }
 

@@ -40,6 +40,19 @@ const NAMED = [
   },
 ];
 
+/** @type {Column<Api<"KeptVolume">>[]} */
+const KEPT = [
+  { title: "Service", class: "wide", cell: ({ service, index }) => (typeof index === "number" ? `${service} #${index}` : service) },
+  { title: "Path", cell: (volume) => html`<code>${volume.path}</code>` },
+  {
+    title: "Actions",
+    cell: ({ service }) => html`
+      <${Action} label="Remove" small needs="POST named-volumes/{volume}/remove" confirm="Remove all volumes of ${service}" done="Removed the volumes of ${service}"
+        change=${() => ({ route: path`named-volumes/${service}/remove` })} />
+    `,
+  },
+];
+
 /** The expiry of a trash entry that only a user purges. */
 const NEVER = 2 ** 32 - 1;
 
@@ -73,6 +86,7 @@ function Details(detail) {
   /** @type {Resource<Api<"NamedVolumeList">>} */
   const all = useResource("named-volumes");
   const named = all.data?.named_volumes.filter((volume) => volume.agent_id === id) ?? [];
+  const kept = all.data?.kept_volumes?.filter((volume) => volume.agent_id === id) ?? [];
   /** @type {Resource<Api<"TrashList">>} */
   const trash = useResource(agent.status === "connected" ? "trash" : null, { agent: id }, { every: 30_000 });
   const entries = trash.data?.entries ?? [];
@@ -96,6 +110,7 @@ function Details(detail) {
     ${agent.status === "connected" && html`<${PowerLoss} key=${agent.state} subject="agent" selector=${id} />`}
     ${volumes.length > 0 && html`<${Card} title="Volumes" flush><${Table} label="Volumes" columns=${VOLUMES} rows=${volumes} /><//>`}
     ${named.length > 0 && html`<${Card} title="Named volumes" flush><${Table} label="Named volumes" columns=${NAMED} rows=${named} /><//>`}
+    ${kept.length > 0 && html`<${Card} title="Volumes of stopped services" flush><${Table} label="Volumes of stopped services" columns=${KEPT} rows=${kept} /><//>`}
     ${entries.length > 0 && html`<${Card} title="Trash" flush><${Table} label="Trash" columns=${TRASH} rows=${entries} /><//>`}
   `;
 }

@@ -56,7 +56,7 @@ export function ServiceActions({ service, scaling }) {
     <//>
     <${Action} label="Stop" kind="danger" needs="POST services/{service}/stop" confirm="Stop and remove ${id}?" done="Removal of ${id} started"
       change=${change("stop")} run=${stop}>
-      <p>This stops all instances, and deletes the definition and its versions. To stop it temporarily, scale it to 0 instead.</p>
+      <p>This stops all instances, and deletes the definition and its versions. Its volumes stay. To stop it temporarily, scale it to 0 instead.</p>
       <${Force} service=${service} />
     <//>
     ${can("POST plan-toml") && html`<a class="button primary" href=${href("deploy", { name: id.slice(1), kind: "service" })}>Edit</a>`}

@@ -39,7 +39,7 @@ export function ProjectActions({ name, services }) {
       <//>
     `)}
     <${Action} label="Stop" kind="danger" needs="POST projects/{project}/stop" confirm="Stop and remove project ${name}?" change=${change("stop")} run=${run("stop")}>
-      <p>This stops all instances, and deletes the project's services and jobs with their versions. Its named volumes and secrets stay.</p>
+      <p>This stops all instances, and deletes the project's services and jobs with their versions. Its volumes and secrets stay.</p>
       ${force}
     <//>
   `;

@@ -1,0 +1,161 @@
+//! The volumes that agents report after a restore. Those that the ledger lacks were created after the backup.
+//!
+//! A task reveals its volumes only while it runs. Without this report, the next user of an idle volume would get a new one.
+
+use shoal_api::trash::VolumeKey;
+use shoal_api::{AgentId, InstanceId, Resource, Resources, ServiceId, TaskSpec, Terms, named};
+
+use crate::Fleet;
+use crate::services::row::AgentRef;
+use crate::services::volumes::reservations::held_by;
+use crate::services::{INDEX_VARIABLE, Services, ServicesCommand, kept};
+
+/// A volume on an agent's disk, as the last task that used it described it.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FoundVolume {
+    /// The path of its service, or its full name.
+    #[prost(string, tag = "1")]
+    name: String,
+    /// The [`Resource`] of a sized volume, in postcard's encoding. Empty for a named one.
+    #[prost(bytes = "vec", tag = "2")]
+    resource: Vec<u8>,
+    #[prost(uint32, tag = "3")]
+    index: u32,
+    #[prost(bool, tag = "4")]
+    is_pod: bool,
+    /// The number of the directory of a named volume.
+    #[prost(uint64, tag = "5")]
+    created: u64,
+    /// The user of the task that had the named volume.
+    #[prost(string, tag = "6")]
+    user: String,
+}
+
+/// The report of one agent.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct FoundVolumes {
+    #[prost(message, required, tag = "1")]
+    agent: AgentRef,
+    #[prost(message, repeated, tag = "2")]
+    volumes: Vec<FoundVolume>,
+}
+
+impl FoundVolume {
+    /// The named volumes of a task, and the sized volumes of its instance among `held`. Each comes with its terms.
+    pub fn of_task(task: &TaskSpec, held: &Resources) -> Vec<(Terms, FoundVolume)> {
+        // A provisional copy is no volume until its agent reports a write.
+        let mounts = task.named_volumes().iter();
+        let named = mounts.filter(|it| !task.is_provisional(it)).map(|mount| {
+            let volume = FoundVolume {
+                name: mount.name.to_string(),
+                created: mount.created,
+                user: task.user.as_deref().unwrap_or_default().to_owned(),
+                ..FoundVolume::default()
+            };
+            (mount.terms(), volume)
+        });
+        let (id, environment) = (task.id.as_str(), &task.environment);
+        let is_pod = InstanceId::container(id).is_some();
+        // An app's own variables follow Shoal's, and a pod's precede them.
+        let index = match is_pod {
+            true => environment.get(INDEX_VARIABLE),
+            false => environment.first(INDEX_VARIABLE),
+        };
+        let sized = held.iter().filter_map(|resource| {
+            let terms = resource.terms.as_deref()?;
+            terms.volume().and(held_by([resource]))?;
+            let volume = FoundVolume {
+                name: ServiceId::of_task(id)?.to_string(),
+                resource: postcard::to_vec(resource).ok()?,
+                index: index?.parse().ok()?,
+                is_pod,
+                ..FoundVolume::default()
+            };
+            Some((terms.clone(), volume))
+        });
+        // A standby's directory is empty unless a generation names it.
+        let all = named.chain(sized).filter(|_| !task.is_standby());
+        all.collect()
+    }
+
+    /// The home and the resource of a sized volume.
+    fn sized(&self) -> Option<(InstanceId, Resources)> {
+        let resource: Resource = postcard::from_bytes(&self.resource).ok()?;
+        let home = held_by([&resource])?;
+        Some((home, Resources::from_list([resource]).ok()?))
+    }
+}
+
+impl FoundVolumes {
+    /// The command that records those of an agent's volumes which the ledger lacks.
+    pub fn command(agent: AgentId, volumes: Vec<FoundVolume>) -> ServicesCommand {
+        let agent = agent.into();
+        ServicesCommand::AdoptVolumes(shoal_ledger::Proto(FoundVolumes { agent, volumes }))
+    }
+
+    /// The agent that has them.
+    pub fn agent(&self) -> AgentId {
+        self.agent.into()
+    }
+
+    /// The volumes.
+    pub fn volumes(&self) -> &[FoundVolume] {
+        &self.volumes
+    }
+}
+
+impl Services {
+    /// The resources that an agent must regain for a volume, if the ledger lacks it. A named volume has none.
+    pub fn missing_resources(
+        &self,
+        agent: AgentId,
+        found: &FoundVolume,
+        fleet: &dyn Fleet,
+    ) -> Option<Resources> {
+        let (volumes, info) = (&self.volumes, fleet.agent(agent)?);
+        let is_removed = |terms: &Terms| {
+            let key = terms.volume().map(VolumeKey::of);
+            key.is_none_or(|it| volumes.trash.pending_for(agent, it).is_some())
+        };
+        if found.resource.is_empty() {
+            let is_missing = volumes.named.get(&found.name).is_none()
+                && !volumes.named.is_full()
+                && !is_removed(&named::terms(&found.name, found.created));
+            return is_missing.then(Resources::new);
+        }
+        let (home, resources) = found.sized()?;
+        let terms = resources.iter().next()?.terms.as_deref()?;
+        let (own, held) = (terms.volume()?, kept(&info.resources, home));
+        let mut others = held.iter().filter_map(|it| it.terms.as_ref()?.volume());
+        let fits = match volumes.home(home) {
+            Some(row) => row.agent == agent && !row.doomed,
+            None => (volumes.live_homes(home.service))
+                .all(|(other, _)| volumes.index_of_home(other) != Some(found.index)),
+        };
+        let owner = self.volume_owner(home.service);
+        let is_missing = fits
+            && others.all(|it| it.id != own.id && it.container_path != own.container_path)
+            && self.recovery.predates_restore(home)
+            && owner.map_or(!self.recovery.was_removed(home.service), |it| {
+                it.0.as_str() == found.name
+            })
+            && ServiceId::new(&found.name).is_ok()
+            && !is_removed(terms);
+        is_missing.then(|| resources.clone())
+    }
+
+    /// Records a volume whose [missing resources](Services::missing_resources) the agent has regained.
+    pub fn adopt_volume(&mut self, agent: AgentId, found: &FoundVolume) {
+        let Some(((home, _), path)) = found.sized().zip(ServiceId::new(&found.name).ok()) else {
+            let named = &mut self.volumes.named;
+            named.bind(&found.name, agent, found.created, &[&found.user]);
+            return;
+        };
+        if self.volume_owner(home.service).is_none() {
+            self.note_service(home.service, &path, found.is_pod);
+        }
+        if self.volumes.home(home).is_none() {
+            self.volumes.add_vacant(home, agent, found.index);
+        }
+    }
+}
