@@ -94,7 +94,7 @@ class Forge(Application):
         check(before and self.tasks() == before, f"{name} has replaced {before - self.tasks()}")
 
     def undo_last_release(self, binary: Path) -> None:
-        """The first apply stores a new default for the seed, which a rollback must not mistake for a release."""
+        """The first apply may store new defaults, which a rollback must not mistake for a release."""
         self.apply_unchanged(binary, "apply after the upgrade")
         self.step(binary, "rollback after the upgrade", "rollback", *WAIT, "forge")
         self.verify("rollback after the upgrade")
@@ -128,7 +128,7 @@ class Forge(Application):
         self.verify(f"{label} apply after stop")
 
     def use_corrected_keys(self, binary: Path) -> None:
-        """Adds what the last release deploys only with tini, a wider token, or a fast database."""
+        """Adds an init process, a `pid: host` that the token forbids, and a slow database."""
         self.step(binary, "stop", "stop", *WAIT, "forge")
         self.replace("compose.yaml", "init: false", "init: true")
         self.replace("compose.yaml", "service_healthy", "service_started")
@@ -168,8 +168,6 @@ def main() -> None:
             forge.verify("deploy")
             forge.edit()
             forge.apply()
-            # The last release repeats the seed at every apply.
-            forge.seeds += 1
             forge.verify("second release")
             before = forge.tasks()
             upgrade(cluster, new)

@@ -1,4 +1,4 @@
-"""Runs the features of format levels 3 and 4 on secure hosts in namespaces. Needs root, BusyBox, and for 0.4.0 tini.
+"""Runs the features of format levels 3 to 5 on secure hosts in namespaces. Needs root, BusyBox, and for 0.4.0 tini.
 
 A recording also needs `.ci/tools oidc` and libfaketime.
 
@@ -7,19 +7,26 @@ Usage: containers.py record BINARY DIRECTORY
 """
 
 import json
+import re
 import shutil
 import sys
 from pathlib import Path
 from typing import Any
 
 import images
-from hosts import Cluster, Host, isolate, run
+from hosts import REBOOT_COMMAND, Cluster, Host, isolate, run
 from oidc import AUDIENCE, PIPELINE, Provider, Workstation
 from testbed import CheckError, check, step, until, workspace
 from truth import Truth, page
 
 WAIT = ("--wait", "--timeout", "170")
+# Each agent mounts its own file system there.
+HOST_DIRECTORY = "/srv"
 USERS = "ann:$2y$05$abcdefghijklmnopqrstuu3rQZA.e/048YzLTJ55aycWHfqo0a49W\n"
+
+
+def numbers(text: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", text)]
 
 
 def rows(cluster: Cluster, kind: str) -> Any:
@@ -50,17 +57,23 @@ def deploy(cluster: Cluster) -> None:
     cluster.shoal("networks", "set-range", "10.96.0.0/16")
     cluster.shoal("ingress", "enable")
     shutil.copytree(Path(__file__).with_name("projects"), cluster.directory / "projects")
-    if cluster.shoal("--version").split()[1] != "0.3.0":
+    version = cluster.shoal("--version").split()[1]
+    if version != "0.3.0":
         (cluster.directory / "users").write_text(USERS)
         cluster.shoal("secret", "set", "/team/users", "--file", cluster.directory / "users")
         cluster.shoal("ingress", "wildcard", "set", "*.apps.test", "--prefix=/team", "--issuer=private")
-        newer = Path(__file__).with_name("projects-0.4.0")
-        shutil.copytree(newer, cluster.directory / "projects", symlinks=True, dirs_exist_ok=True)
+    if version not in ("0.3.0", "0.4.0"):
+        cluster.shoal("ingress", "enable", "--traefik-labels")
+        for host in cluster.agents:
+            host.run("mount", "-t", "tmpfs", "srv", HOST_DIRECTORY)
+    for newer in Path(__file__).parent.glob("projects-*"):
+        if numbers(newer.name) <= numbers(version):
+            shutil.copytree(newer, cluster.directory / "projects", symlinks=True, dirs_exist_ok=True)
     apply_projects(cluster)
 
 
 def volumes(cluster: Cluster) -> None:
-    step("volumes: a resize, moves, snapshots, and a restore after a power cut")
+    step("volumes: a resize, moves, snapshots, and restores in place and after a power cut")
     service = """[service.notes]
         command = "echo row | tee data/rows named/rows; exec sleep 100000"
         volumes = [{ path = "data", size = "16MiB" }, { path = "named", source = "drafts" }]
@@ -73,6 +86,8 @@ def volumes(cluster: Cluster) -> None:
     cluster.apply(service.replace("16MiB", "32MiB"), *WAIT)
     cluster.shoal("volumes", "move", "notes", "--to", lost.name)
     cluster.shoal("volumes", "snapshot", "notes")
+    cluster.shoal("volumes", "restore", "notes", "--yes")
+    cluster.shoal("volumes", "restore", "notes", "--into=drafts-before", "--path=named")
     lost.power_off()
     until("/notes is restored", lambda: cluster.shoal("volumes", "restore", "notes", "--machine-is-off"))
     lost.power_on()
@@ -141,6 +156,37 @@ def indexes(cluster: Cluster) -> None:
     until("index 1 gives up", lambda: "index 1 reached the restart limit" in status(cluster, "shards"), pause=1)
 
 
+def directories(cluster: Cluster) -> None:
+    step("a service that leaves its host directory, and is pruned from its set")
+    service = f"""[service.mover]
+        command = "exec sleep 100000"
+        volumes = [{{ path = "data", host = "{HOST_DIRECTORY}" }}]
+        update.watch = "0s"
+        """
+    for host in cluster.agents:
+        cluster.apply(f'{service}constraints = ["hostname == {host.name}"]', *WAIT, "--set=tools", f"--revision={host.name}")
+    cluster.apply('[job.sweep]\ncommand = "true"', *WAIT, "--set=tools", "--prune")
+
+    step("a service that fails before its dependency has passed its check")
+    box = {"image": "app:1", "restart": "always", "stop_grace_period": "1s", "volumes": ["state:/state"]}
+    health = {"test": "test -e /state/ready", "interval": "1s", "start_period": "90s"}
+    db = box | {"command": ["sh", "-c", "until test -e /state/tried; do sleep 1; done; sleep 3; touch /state/ready; exec sleep 9000"]}
+    web = box | {"command": ["sh", "-c", "touch /state/tried; test -e /state/ready && exec sleep 9000"], "depends_on": ["db"]}
+    project = {"name": "slow", "services": {"db": db | {"healthcheck": health}, "web": web}, "volumes": {"state": {}}}
+    (cluster.directory / "slow.yaml").write_text(json.dumps(project | {"x-shoal": {"update": {"watch": "1s"}}}))
+    cluster.shoal("apply", *WAIT, cluster.directory / "slow.yaml")
+    cluster.shoal("stop", "--volumes", *WAIT, "slow")
+
+
+def reboot(cluster: Cluster) -> None:
+    step("a reboot")
+    host = cluster.hosts[2]
+    cluster.shoal("maintenance", "reboot", "--allow-downtime", host.name)
+    until(f"{host.name} reboots", host.wants_reboot)
+    host.obey_reboot()
+    cluster.shoal("maintenance", "reboot", "--wait")
+
+
 def access(cluster: Cluster) -> None:
     step("single sign-on, an issuer, host names, NFS exports, confinement and off-site backups")
     with Provider(cluster) as provider:
@@ -157,9 +203,9 @@ def access(cluster: Cluster) -> None:
     for state in "on", "off":
         cluster.shoal("cluster", "confine-images", state)
     (cluster.directory / "offsite").mkdir()
-    cluster.shoal("backup", "set", cluster.directory / "offsite", "--every=1000h", "--keep=2")
-    for verb in "run", "verify", "pause":
-        cluster.shoal("backup", verb)
+    cluster.shoal("backup", "set", cluster.directory / "offsite", "--every=1000h", "--keep=2", "--keep-daily=7")
+    for words in "run", "verify", "restore --rehearse", "pause":
+        cluster.shoal("backup", *words.split())
 
 
 def status(cluster: Cluster, name: str) -> str:
@@ -191,7 +237,9 @@ def clock_jump(cluster: Cluster) -> None:
 
 
 def record(cluster: Cluster, release: Path) -> None:
+    directories(cluster)
     volumes(cluster)
+    reboot(cluster)
     operations(cluster)
     releases(cluster)
     indexes(cluster)
@@ -253,11 +301,16 @@ def until_session(host: Host, count: int) -> None:
 def main() -> None:
     if len(sys.argv) != 4:
         sys.exit(__doc__)
+    if sys.argv[1] == "record" and Path(sys.argv[3], "containers.tar.gz").exists():
+        return
     isolate()
     action = {"record": record, "upgrade": upgrade}[sys.argv[1]]
     with workspace("compat", "/tmp") as directory:
         (directory / "registry").mkdir()
         settings = {"docker_registry": str(directory / "registry"), "resources": "cpus:4;mem:4096;disk:8192"}
+        settings["host_paths"] = HOST_DIRECTORY
+        if sys.argv[1] == "record":
+            settings |= {"allow_reboot": "true", "reboot_command": REBOOT_COMMAND}
         with Cluster(Path(sys.argv[2]), directory, master_roles="master", settings=settings) as cluster:
             deploy(cluster)
             action(cluster, Path(sys.argv[3]).resolve())

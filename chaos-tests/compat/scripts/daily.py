@@ -1,9 +1,9 @@
-"""Runs daily commands with a release's command line against this cluster, and the reverse.
+"""Runs daily commands with the last release's command line against this cluster, and the reverse.
 
 Usage: daily.py OLD_BINARY NEW_BINARY
 
 Each exit code and each JSON field of the release's own pair must stay. Added fields are allowed.
-The Compose pipelines also compare data. They need root and BusyBox, and tini for 0.4.0.
+The Compose pipelines also compare data. They need root and BusyBox.
 """
 
 import json
@@ -38,121 +38,119 @@ FILES = {
     "stuck-2.toml": NATIVE + "cpus = 999\n",
 }
 
-# The commands that each release adds. All run with `-o json`. `!` marks a command that this build must refuse.
-SCRIPT = {
-    (0, 1, 0): """
-        leader
-        members
-        info
-        quorum list
-        agents
-        plan web.json job.json
-        apply --wait web.json
-        apply job.json
-        plan web-2.json
-        apply --wait web-2.json
-        diff /web
-        history /web
-        rollback --wait /web
-        restart --wait /web
-        tasks
-        scale --wait /web 2
-        jobs
-        job show report
-        job next report
-        job disable report
-        job enable report
-        job history report
-        job run report
-        ! import chronos --dry-run export.json
-        run --name passes -- true
-        ! run --name fails -- false
-        explain fails.2.0
-        events --type task_launched
-        frameworks
-        reserve --role ops a1 disk:32
-        volumes create --role ops --size 32 a1 notes
-        volumes
-        roles
-        quota
-        volumes destroy a1 notes
-        unreserve --role ops a1 disk:32
-        plan large.json
-        apply large.json
-        services
-        deployments
-        why /large
-        ! plan large-2.json
-        ! apply large-2.json
-        ! scale /large 2
-        stop --force --wait /large
-        ! plan invalid.json
-        ! apply invalid.json
-        ! plan orphan.json
-        ! apply orphan.json
-        ! apply missing.json
-        ! scale /missing 1
-        ! stop /missing
-        ! job run missing
-        ! kill missing
-        ! drain missing
-        ! quorum remove m1
-        backup ledger.backup
-        ! backup missing/ledger.backup
-        job remove report
-        stop --wait /web
-        drain --wait a1
-        undrain a1
-    """,
-    (0, 2, 0): """
-        validate api.toml
-        plan api.toml
-        apply --wait api.toml
-        get /api
-        logs /api
-        exec /api -- true
-        ! exec /api -- false
-        job run --wait sweep
-        job history sweep
-        status /api
-        status
-        upgrade status
-        diff stuck.toml
-        ! plan --strict stuck.toml
-        apply stuck.toml
-        plan stuck-2.toml
-        apply stuck-2.toml
-        apply --wait db.toml
-        ! plan db-2.toml
-        diff db-2.toml
-        ! apply db-2.toml
-        stop --wait /db
-        stop --force --wait /api
-        kv put /size 1
-        kv get /size
-        kv list /
-        ! kv get /missing
-        lock migration -- true
-        ! secret list
-        trash list
-        site list
-        lanes
-    """,
-    (0, 3, 0): """
-        networks
-        ingress status
-        image list
-        volumes snapshots
-        volumes moves
-        team list
-    """,
-    (0, 4, 0): """
-        job list
-        team hostnames
-        sso provider list
-        backup status
-    """,
-}
+# All commands run with `-o json`. `!` marks a command that this build must refuse.
+SCRIPT = """
+    leader
+    members
+    info
+    quorum list
+    agents
+    plan web.json job.json
+    apply --wait web.json
+    apply job.json
+    plan web-2.json
+    apply --wait web-2.json
+    diff /web
+    history /web
+    rollback --wait /web
+    restart --wait /web
+    tasks
+    scale --wait /web 2
+    jobs
+    job show report
+    job next report
+    job disable report
+    job enable report
+    job history report
+    job run report
+    ! import chronos --dry-run export.json
+    run --name passes -- true
+    ! run --name fails -- false
+    explain fails.2.0
+    events --type task_launched
+    frameworks
+    reserve --role ops a1 disk:32
+    volumes create --role ops --size 32 a1 notes
+    volumes
+    roles
+    quota
+    volumes destroy a1 notes
+    unreserve --role ops a1 disk:32
+    plan large.json
+    apply large.json
+    services
+    deployments
+    why /large
+    ! plan large-2.json
+    ! apply large-2.json
+    ! scale /large 2
+    stop --force --wait /large
+    ! plan invalid.json
+    ! apply invalid.json
+    ! plan orphan.json
+    ! apply orphan.json
+    ! apply missing.json
+    ! scale /missing 1
+    ! stop /missing
+    ! job run missing
+    ! kill missing
+    ! drain missing
+    ! quorum remove m1
+    backup ledger.backup
+    ! backup missing/ledger.backup
+    job remove report
+    stop --wait /web
+    drain --wait a1
+    undrain a1
+    validate api.toml
+    plan api.toml
+    apply --wait api.toml
+    get /api
+    logs /api
+    exec /api -- true
+    ! exec /api -- false
+    job run --wait sweep
+    job history sweep
+    status /api
+    status
+    upgrade status
+    diff stuck.toml
+    ! plan --strict stuck.toml
+    apply stuck.toml
+    plan stuck-2.toml
+    apply stuck-2.toml
+    apply --wait db.toml
+    ! plan db-2.toml
+    diff db-2.toml
+    ! apply db-2.toml
+    stop --wait /db
+    stop --force --wait /api
+    kv put /size 1
+    kv get /size
+    kv list /
+    ! kv get /missing
+    lock migration -- true
+    ! secret list
+    trash list
+    site list
+    lanes
+    networks
+    ingress status
+    image list
+    volumes snapshots
+    volumes moves
+    team list
+    job list
+    team hostnames
+    sso provider list
+    backup status
+    apply --wait --set tools --revision 1 api.toml
+    stop --dry-run /api
+    plan --lose a1
+    apply --wait --set tools --prune db.toml
+    volumes restore-points
+    maintenance reboot
+"""
 
 SHOP = """
 name: shop
@@ -209,71 +207,45 @@ PROJECTS = {
     "again.env": "RESET=no\n",
 }
 
-# As `SCRIPT`, for the releases that read Compose files. `=` marks a command whose output is data, and must stay.
-PIPELINES = {
-    (0, 3, 0): """
-        validate shop.yaml
-        validate --strict internal.yaml
-        ! validate missing.yaml
-        plan shop.yaml
-        apply --wait shop.yaml
-        ! rollback shop/db
-        exec shop/db -- sh -c 'until test -s /data/rows; do sleep 0.1; done; seq 100 >> /data/rows'
-        = exec shop/db -- grep -c . /data/rows  # written
-        plan shop.yaml  # unchanged
-        apply --wait shop.yaml  # unchanged
-        = exec shop/db -- grep -c . /data/rows  # after an unchanged apply
-        apply --wait --env-file 2.env shop.yaml
-        = exec shop/web -- cat /tmp/release  # released
-        rollback --wait shop/web
-        = exec shop/web -- cat /tmp/release  # rolled back
-        ! apply --wait --env-file bad.env shop.yaml
-        rollback --wait shop/web  # after the bad release
-        apply --wait --force shop.yaml  # repaired
-        = exec shop/web -- cat /tmp/release  # repaired
-        = exec shop/db -- grep -c . /data/rows  # repaired
-        restart --wait shop/db
-        rollback --wait shop/db  # restarted
-        backup projects.backup
-        stop --wait shop
-        apply --wait --env-file again.env shop.yaml
-        = exec shop/db -- grep -c . /data/rows  # after a stop
-        stop --wait shop  # again
-        apply --wait --timeout 90 slow.yaml
-        stop --force --wait slow
-        apply --wait --timeout 60 exporter.yaml
-        stop --force --wait exporter
-    """,
-}
+# As `SCRIPT`, for Compose files. `=` marks a command whose output is data, and must stay.
+PIPELINES = """
+    validate shop.yaml
+    validate --strict internal.yaml
+    ! validate missing.yaml
+    plan shop.yaml
+    apply --wait shop.yaml
+    ! rollback shop/db
+    exec shop/db -- sh -c 'until test -s /data/rows; do sleep 0.1; done; seq 100 >> /data/rows'
+    = exec shop/db -- grep -c . /data/rows  # written
+    plan shop.yaml  # unchanged
+    apply --wait shop.yaml  # unchanged
+    = exec shop/db -- grep -c . /data/rows  # after an unchanged apply
+    apply --wait --env-file 2.env shop.yaml
+    = exec shop/web -- cat /tmp/release  # released
+    rollback --wait shop/web
+    = exec shop/web -- cat /tmp/release  # rolled back
+    ! apply --wait --env-file bad.env shop.yaml
+    rollback --wait shop/web  # after the bad release
+    apply --wait --force shop.yaml  # repaired
+    = exec shop/web -- cat /tmp/release  # repaired
+    = exec shop/db -- grep -c . /data/rows  # repaired
+    restart --wait shop/db
+    rollback --wait shop/db  # restarted
+    backup projects.backup
+    stop --wait shop
+    apply --wait --env-file again.env shop.yaml
+    = exec shop/db -- grep -c . /data/rows  # after a stop
+    stop --wait shop  # again
+    apply --wait --timeout 90 slow.yaml
+    stop --force --wait slow
+    apply --wait --timeout 60 exporter.yaml
+    stop --force --wait exporter
+"""
 
 OLD_CLIENT, OLD_CLUSTER, BOTH_NEW = "old command line", "old cluster", "both new"
-COUNT_ROWS = "exec shop/db -- grep -c . /data/rows"
 
-# The accepted differences, by release, pair and command: the difference and the reason.
-ACCEPTED: dict[tuple[str, str, str], tuple[str, str]] = {
-    ("0.3.0", OLD_CLIENT, "backup ledger.backup"): ("exits with 1, lacks $", "0.3.0 decodes every row; `finalize` warns of it"),
-    ("0.3.0", OLD_CLIENT, "backup projects.backup"): ("exits with 1, lacks $", "as for `backup ledger.backup`"),
-    ("0.2.0", BOTH_NEW, "plan db-2.toml"): ("exits with 1", "0.2.0 approved a change that `apply` refuses"),
-    ("0.2.0", BOTH_NEW, "plan large-2.json"): ("exits with 1", "0.2.0 approved a change that `apply` refuses"),
-    ("0.1.0", BOTH_NEW, "plan large-2.json"): ("exits with 1", "0.1.0 approved a change that `apply` refuses"),
-    ("0.1.0", BOTH_NEW, "apply invalid.json"): ("exits with 2", "0.2.0 and 0.3.0 exit with 2, as did 0.1.0's `plan`"),
-    ("0.1.0", OLD_CLUSTER, "apply invalid.json"): ("exits with 2", "0.2.0 and 0.3.0 exit with 2, as did 0.1.0's `plan`"),
-}
-# Where 0.4.0 broke a pipeline of 0.3.0, the result of 0.3.0 is right. The pairs are those that have the fix.
-ACCEPTED |= {
-    ("0.4.0", pair, line): (difference, reason)
-    for pairs, line, difference, reason in [
-        ((OLD_CLUSTER, BOTH_NEW), "validate --strict internal.yaml", "exits with 0", "the warning is only advice"),
-        ((OLD_CLUSTER, BOTH_NEW), "rollback --wait shop/db  # restarted", "exits with 0", "there is nothing to undo"),
-        ((OLD_CLIENT, BOTH_NEW), "apply --wait --timeout 90 slow.yaml", "exits with 0", "the dependent starts again"),
-        ((OLD_CLIENT, BOTH_NEW), "apply --wait --timeout 60 exporter.yaml", "exits with 0", "`pid: host` is dropped"),
-        *(
-            ((OLD_CLIENT, OLD_CLUSTER, BOTH_NEW), f"{COUNT_ROWS}  # {when}", "prints 101", "0.4.0 repeated the seed")
-            for when in ("after an unchanged apply", "repaired", "after a stop")
-        ),
-    ]
-    for pair in pairs
-}
+# The differences that an upgrade step announces, by pair and command: the difference and the step.
+ACCEPTED: dict[tuple[str, str], tuple[str, str]] = {}
 
 
 @dataclass(frozen=True)
@@ -332,8 +304,7 @@ def play_commands(lines: list[str], client: Path, server: Path, directory: Path)
         cluster.start("m1", "--bootstrap-expect=1")
         cluster.start("a1")
         cluster.until_agent("a1")
-        if version(server) != "0.1.0":
-            until("the cluster has its newest level", lambda: "not finalized" not in cluster.shoal("upgrade", "status"))
+        until("the cluster has its newest level", lambda: "not finalized" not in cluster.shoal("upgrade", "status"))
         return play(cluster, FILES, lines, client)
 
 
@@ -361,20 +332,17 @@ def differences(own: Result, other: Result, *, is_data: bool) -> Iterator[str]:
             yield f"lacks {field}"
 
 
-def compare(script: dict[tuple[int, int, int], str], player: Player, old: Path, new: Path, directory: Path) -> Iterator[str]:
+def compare(script: str, player: Player, old: Path, new: Path, directory: Path) -> Iterator[str]:
     """Yields the problems."""
     release = version(old)
-    text = "".join(text for since, text in script.items() if since <= tuple(map(int, release.split("."))))
-    marks = {line.strip(" !="): line.split()[0] for line in text.splitlines() if line.strip()}
-    if not marks:
-        return
+    marks = {line.strip(" !="): line.split()[0] for line in script.splitlines() if line.strip()}
     step(f"{directory.name}: running {len(marks)} lines with {release}")
     own = player(list(marks), old, old, directory / "own")
     for pair, (client, server) in {OLD_CLIENT: (old, new), OLD_CLUSTER: (new, old), BOTH_NEW: (new, new)}.items():
         step(f"comparing: {pair}")
         for line, result in player(list(marks), client, server, directory / pair.replace(" ", "-")).items():
             found = ", ".join(differences(own[line], result, is_data=marks[line] == "="))
-            accepted, reason = ACCEPTED.get((release, pair, line), ("", ""))
+            accepted, reason = ACCEPTED.get((pair, line), ("", ""))
             if found and found == accepted:
                 step(f"accepted: `{line}` {found}: {reason}")
             elif found:

@@ -1,18 +1,22 @@
 """Records the fixtures of a release with that release's binary.
 
-Usage: record BINARY DIRECTORY
+Usage: record BINARY DIRECTORY [EARLIER_BINARY]
+
+It skips each cluster whose recording is complete. The binary of an earlier release adds an unfinalized cluster.
 """
 
+import functools
 import json
 import shutil
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import framework
 import secure
-from hosts import GOSSIP, LoopbackCluster
+from hosts import GOSSIP, LoopbackCluster, isolate
 from tap import TAP, Tap, exec_lines
 from testbed import CheckError, check, step, until, workspace
 
@@ -248,6 +252,8 @@ def archive_secure(cluster: LoopbackCluster, target: Path) -> None:
 def record_secure(cluster: LoopbackCluster, release: Path) -> None:
     secure.bootstrap(cluster)
     secure.populate(cluster)
+    secure.channels_and_leases(cluster)
+    secure.mass_outage(cluster)
     # Removing a service whose agent is dark leaves a trash label next to the dark services.
     cluster.apply(
         """[service.archive]
@@ -260,18 +266,29 @@ def record_secure(cluster: LoopbackCluster, release: Path) -> None:
     )
     secure.darken(cluster)
     archive_secure(cluster, release / "secure.tar.gz")
-    if cluster.shoal("--version").split()[1] != "0.2.0":
-        return
-    for name in (*secure.MASTERS, *secure.SITES):
-        if name != secure.DARK_AGENT:
-            cluster.start(name)
-    cluster.until_caught_up()
-    secure.until_site(cluster, "shop", "connected")
-    cluster.shoal("stop", "--force", "/archive")
-    secure.force_snapshots(cluster)
-    secure.halt(cluster, "m1")
-    cluster.until_caught_up()
-    archive_secure(cluster, release / "halted.tar.gz")
+
+
+def record_unfinalized(cluster: LoopbackCluster, release: Path, earlier: Path) -> None:
+    step("a cluster of an earlier release, of which all nodes but a2 are upgraded")
+    new, cluster.binary = cluster.binary, earlier
+    for name in "m1", "m2", "m3":
+        cluster.flags[name] = ["--bootstrap-expect=3"]
+        cluster.start(name)
+    for name in "a1", "a2":
+        cluster.flags[name] = ["--isolation=posix"]
+        cluster.start(name)
+        cluster.until_agent(name)
+    apply_specs(cluster)
+    cluster.binary = new
+    for name in "m1", "m2", "m3", "a1":
+        cluster.stop(name)
+        cluster.start(name)
+        cluster.until_caught_up()
+    until("a1 is upgraded", lambda: len({row["version"] for row in cluster.rows("agents")}) == 2)
+    cluster.shoal("restart", *WAIT, "/logs")
+    cluster.shoal("job", "run", "backup")
+    until_job(cluster, "report", "successes", 1)
+    archive(cluster, release / "unfinalized.tar.gz")
 
 
 def record(cluster: LoopbackCluster, release: Path) -> None:
@@ -320,21 +337,23 @@ def record(cluster: LoopbackCluster, release: Path) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) != 3:
+    if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
-    binary, release = (Path(argument).resolve() for argument in sys.argv[1:])
-    if any(release.glob("*.tar.gz")):
-        sys.exit(f"{release} already has fixtures; a release is recorded only once")
+    isolate()
+    binary, release, *earlier = (Path(argument).resolve() for argument in sys.argv[1:])
     release.mkdir(parents=True, exist_ok=True)
+    parts: dict[str, Callable[[LoopbackCluster, Path], None]] = {"restored": record, "secure": record_secure}
+    if earlier:
+        parts["unfinalized"] = functools.partial(record_unfinalized, earlier=earlier[0])
     try:
-        with workspace("compat", "/tmp") as directory, LoopbackCluster(binary, directory) as cluster:
-            record(cluster, release)
-        with workspace("compat", "/tmp") as directory, LoopbackCluster(binary, directory) as cluster:
-            record_secure(cluster, release)
+        for name, part in parts.items():
+            if not (release / f"{name}.tar.gz").exists():
+                with workspace("compat", "/tmp") as directory, LoopbackCluster(binary, directory) as cluster:
+                    part(cluster, release)
     except CheckError as error:
         sys.exit(f"recording failed: {error}")
-    containers = Path(__file__).with_name("containers.py")
-    subprocess.run([sys.executable, "-B", containers, "record", binary, release], check=True)
+    for script in "containers.py", "copies.py":
+        subprocess.run([sys.executable, "-B", Path(__file__).with_name(script), "record", binary, release], check=True)
     step(f"recorded {release}")
 
 

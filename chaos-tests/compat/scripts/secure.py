@@ -92,6 +92,41 @@ def populate(cluster: LoopbackCluster) -> None:
     cluster.shoal("chaos", "run", "experiment.toml")
 
 
+def channels_and_leases(cluster: LoopbackCluster) -> None:
+    step("a stored channel, tokens for hosts and enrollment, and a service under the masters' lease")
+    webhook = f"https://{cluster.endpoints()['m1']}/nowhere"
+    cluster.call("POST", "/shoal/v1/channels/create", {"name": "pager", "webhook": webhook, "problems": ["error"]})
+    cluster.shoal("token", "create", "on-call", "--role=viewer", "--allow-host", "--no-expiry")
+    for flag in "--enroll", "--roles=member":
+        cluster.shoal("cluster", "token", "create", flag)
+    cluster.apply(
+        """[service.sales]
+        command = "echo row >> data/rows; exec sleep 100000"
+        memory = "16MiB"
+        volumes = [{ path = "data", source = "sales" }]
+        snapshots = { every = "1h", failover = true }
+        update.watch = "0s"
+        """,
+        *WAIT,
+    )
+    until("/sales has a snapshot", lambda: cluster.shoal("volumes", "snapshot", "sales"), pause=1)
+
+
+def mass_outage(cluster: LoopbackCluster) -> None:
+    step("five agents fail together")
+    names = [f"a{number}" for number in range(11, 16)]
+    for name in names:
+        cluster.enrol(name, isolation=["posix"], switch_user=False)
+        cluster.until_agent(name)
+    for name in names:
+        cluster.stop(name, signal.SIGKILL)
+    until("the masters wait", lambda: "--end-wait" in cluster.attempt("status").stdout, pause=1)
+    cluster.shoal("agents", "--end-wait")
+    for name in names:
+        cluster.until_agent(name, "unreachable")
+        cluster.shoal("gone", "--yes", name)
+
+
 def darken(cluster: LoopbackCluster) -> None:
     """Stops the only agent of `depot`. Its tasks keep running."""
     step("the site depot goes dark")

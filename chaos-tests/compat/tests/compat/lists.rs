@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use shoal_api::FormatLevel;
+
 /// The directory of one release.
 pub struct Release {
     pub directory: PathBuf,
@@ -31,7 +33,28 @@ pub fn releases() -> Vec<Release> {
     directories.into_iter().map(release).collect()
 }
 
+/// The newest release, whose interfaces this build keeps.
+pub fn last() -> Release {
+    releases().into_iter().max_by_key(Release::level).unwrap()
+}
+
+/// The source tree in `SHOAL_SOURCE`, or this workspace.
+pub fn source() -> PathBuf {
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    env::var_os("SHOAL_SOURCE").map_or(workspace, PathBuf::from)
+}
+
 impl Release {
+    /// The package version, such as `0.5.0`.
+    pub fn version(&self) -> &str {
+        self.directory.file_name().unwrap().to_str().unwrap()
+    }
+
+    /// The format level that the release added.
+    pub fn level(&self) -> FormatLevel {
+        FormatLevel::of_version(self.version())
+    }
+
     /// Reads a list. When recording, first writes it if it does not exist; a list is never overwritten.
     pub fn list(&self, name: &str, observed: impl FnOnce() -> String) -> String {
         let path = self.directory.join(name);

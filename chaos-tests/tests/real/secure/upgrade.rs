@@ -1,8 +1,9 @@
-//! Opens the files of released secure clusters: one in which a dark site has halted a master, and one with containers.
+//! Opens the files of released secure clusters: one in which a dark site has halted a master, and those with containers.
 
 use std::path::Path;
 
 use rustix::process::Signal;
+use serde_json::Value;
 
 use super::{FIRST, SecureCluster};
 use crate::cluster::said;
@@ -130,5 +131,47 @@ fn unchanged_compose_projects_and_native_files_change_no_service() {
             finalize(&cluster);
         }
     }
+    cluster.end();
+}
+
+/// The services that have an instance to replace. No agent is connected, so such an instance stays listed.
+fn outdated(cluster: &SecureCluster) -> Vec<String> {
+    // The command exits with an error if there are problems.
+    let status = |name: &[&str]| -> Value {
+        let output = cluster.output(&[&["-ojson", "status"], name].concat());
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", said(&output)))
+    };
+    let overview = status(&[]);
+    let services = overview["services"].as_array().unwrap().iter();
+    let names = services.map(|it| it["service"].as_str().unwrap().to_owned());
+    let is_outdated = |name: &String| {
+        let detail = status(&[name]);
+        let instances = detail["service"]["instances"].as_array().unwrap();
+        instances.iter().any(|it| it["outdated"] == true)
+    };
+    names.filter(is_outdated).collect()
+}
+
+/// A new default may create a version. `rolling-upgrade` checks the same files with running containers.
+#[test]
+fn unchanged_files_of_the_last_release_replace_no_instance() {
+    let cluster = restored(unpacked("0.5.0", "containers"), 5);
+    let projects = cluster.path("old/projects");
+    // Only a connected agent can store the bundle of this project.
+    std::fs::remove_dir_all(projects.join("blog")).unwrap();
+    for finalized in [false, true] {
+        for project in std::fs::read_dir(&projects).unwrap() {
+            cluster.run(&["apply", project.unwrap().path().to_str().unwrap()]);
+        }
+        assert_eq!(outdated(&cluster), [""; 0], "finalized: {finalized}");
+        if !finalized {
+            finalize(&cluster);
+        }
+    }
+    let file = projects.join("routes.toml");
+    let edited = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, edited.replace("16MiB", "24MiB")).unwrap();
+    cluster.run(&["apply", file.to_str().unwrap()]);
+    assert_eq!(outdated(&cluster), ["/team/portal"]);
     cluster.end();
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use shoal_api::FormatLevel;
 use shoal_workload::model::keys_above;
 
-use super::{ADVICE, Items, cli, missing};
+use super::{Items, cli, missing};
 use crate::lists;
 
 const LIST: &str = "workload-keys.txt";
@@ -68,11 +68,13 @@ fn a_level_accepts_exactly_the_keys_of_its_release() {
         );
     }
     for release in lists::releases() {
-        let version = release.directory.file_name().unwrap().to_str().unwrap();
-        let level = FormatLevel::of_version(version);
+        let level = release.level();
         // Lower levels store no workloads.
         if level >= FormatLevel(3) {
-            release.assert_kept(&missing(&release, LIST, &current, |_| false), ADVICE);
+            release.assert_kept(
+                &missing(&release, LIST, &current, |_| false),
+                "Ledgers store these keys and values, so every later release must read them.",
+            );
             let released = release.list(&format!("interfaces/{LIST}"), String::new);
             release.assert_kept(
                 &misjudged(&current, &released, level),

@@ -1,4 +1,4 @@
-//! Checks that the built `shoal` binary still has everything in `releases/*/interfaces/*.txt`.
+//! Checks that the built `shoal` binary still has what the last release lists in `interfaces/*.txt`.
 
 mod cli;
 mod keys;
@@ -11,14 +11,15 @@ use shoal_catalogue::{CATALOGUE, Kind};
 use shoal_fixture::cluster::Cluster;
 
 use crate::lists::{self, Release};
+use crate::removed;
 
 /// The items of one list, one per line.
 type Items = BTreeSet<String>;
 
 const ADVICE: &str = "\
-Users and their scripts depend on these items, so they must keep working. To rename one, add the new name and
-keep the old one: as an alias for a command, flag or key (it may be hidden), or next to the new route, field
-or metric. Do not edit a release's lists. The requests behind the lists are in interfaces/script.";
+Programs that follow the release's user docs must keep working. A line may go only if those docs lack it, or if users
+gain and CHANGELOG.md has the upgrade step. Then add it to chaos-tests/compat/removed.txt, below that reason.
+Do not edit a release's lists. The requests behind the lists are in interfaces/script.";
 
 /// Returns the released items that were not observed and that `still_works` does not vouch for.
 fn missing(
@@ -34,39 +35,50 @@ fn missing(
     lost.map(|item| format!("{name}: {item}")).collect()
 }
 
+/// Fails the test unless `removed.txt` lists each of the lost items.
+fn assert_listed(release: &Release, mut lost: Vec<String>) {
+    lost.retain(|item| !removed::lists(item));
+    release.assert_kept(&lost, ADVICE);
+}
+
 #[test]
 fn released_commands_flags_and_keys_exist() {
-    let (commands, keys) = (cli::commands(), cli::configuration());
-    for release in lists::releases() {
-        let mut lost = missing(&release, "commands.txt", &commands, cli::accepts);
-        lost.extend(missing(&release, "configuration.txt", &keys, cli::accepts));
-        release.assert_kept(&lost, ADVICE);
-    }
+    let (release, commands, keys) = (lists::last(), cli::commands(), cli::configuration());
+    let mut lost = missing(&release, "commands.txt", &commands, cli::accepts);
+    lost.extend(missing(&release, "configuration.txt", &keys, cli::accepts));
+    assert_listed(&release, lost);
 }
 
 #[test]
 fn released_routes_fields_and_metrics_exist() {
-    for release in lists::releases() {
-        let directory = release.directory.join("interfaces");
-        // The script ends by stopping the node, so there is no final backup.
-        let mut cluster = Cluster::stopped();
-        cluster.launch(cli::shoal(), &[]);
-        let seen = script::run(&cluster, &directory);
-        let has_field = |item: &str| script::has_field(&seen.fields, item);
-        // `7` and `7.0` are the same JSON number.
-        let has_integer = |item: &str| {
-            let integer = item.strip_suffix(".0").filter(|_| !item.contains('"'));
-            integer.is_some_and(|item| seen.file_keys.contains(item))
-        };
-        let lost = [
-            missing(&release, "routes.txt", &seen.routes, |_| false),
-            missing(&release, "exit-codes.txt", &seen.exit_codes, |_| false),
-            missing(&release, "fields.txt", &seen.fields, has_field),
-            missing(&release, "file-keys.txt", &seen.file_keys, has_integer),
-            missing(&release, "metrics.txt", &metrics(&seen.metrics), |_| false),
-        ];
-        release.assert_kept(&lost.concat(), ADVICE);
+    let release = lists::last();
+    // The script ends by stopping the node, so there is no final backup.
+    let mut cluster = Cluster::stopped();
+    cluster.launch(cli::shoal(), &[]);
+    let seen = script::run(&cluster, &release.directory.join("interfaces"));
+    let has_field = |item: &str| script::has_field(&seen.fields, item);
+    let lost = [
+        missing(&release, "routes.txt", &seen.routes, |_| false),
+        missing(&release, "exit-codes.txt", &seen.exit_codes, |_| false),
+        missing(&release, "fields.txt", &seen.fields, has_field),
+        missing(&release, "file-keys.txt", &seen.file_keys, |_| false),
+        missing(&release, "metrics.txt", &metrics(&seen.metrics), |_| false),
+    ];
+    assert_listed(&release, lost.concat());
+}
+
+/// Other tests keep the tables of these pages equal to the source.
+#[test]
+fn released_codes_and_conditions_exist() {
+    let mut codes = Items::new();
+    for (kind, page) in [("code", "codes.md"), ("condition", "conditions.md")] {
+        let page = fs::read_to_string(lists::source().join("docs/reference").join(page)).unwrap();
+        let cells = page.lines().filter_map(|line| line.strip_prefix("| `"));
+        let names = cells.filter_map(|cells| cells.split_once("` |"));
+        codes.extend(names.map(|(name, _)| format!("{kind} {name}")));
     }
+    let release = lists::last();
+    assert_listed(&release, missing(&release, "codes.txt", &codes, |_| false));
 }
 
 /// Names, types and labels from the catalogue, because `/metrics` omits a labeled metric until it has a

@@ -6,10 +6,10 @@
 mod scan;
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
-use crate::lists;
+use crate::{lists, removed};
 use scan::{Fact, Kind, scan};
 
 const ADVICE: &str = "\
@@ -18,7 +18,8 @@ Released data contains these types, so their encoding must not change.
   - To extend an enum, append the variant. To extend a prost message, use a new tag.
   - Use the new table or variant only at the next format level or protocol version.
 If the bytes are identical (for example, after renaming a postcard type or field), edit the line in
-schema.txt and say why in the commit message. In a type stored as JSON, field names are part of the bytes.";
+schema.txt and say why in the commit message. In a type stored as JSON, field names are part of the bytes.
+A type of the API or the command line that is never stored may change if chaos-tests/compat/removed.txt lists it.";
 
 /// Parsing is slow in a debug build. A file without any of these strings has no facts.
 const MARKERS: [&str; 8] = [
@@ -104,11 +105,12 @@ const TAG_FILES: [&str; 2] = [
 ];
 
 /// The crates whose types are written only as JSON or TOML. Their structs may gain fields, as the API's responses may.
-const TEXT_CRATES: [&str; 15] = [
+const TEXT_CRATES: [&str; 16] = [
     "node/commands/cli/",
     "node/commands/experiment/",
     "node/commands/repair/",
     "node/commands/setup/",
+    "node/formats/document/",
     "node/formats/spec/",
     "node/net/client/",
     "node/net/v1/",
@@ -120,6 +122,14 @@ const TEXT_CRATES: [&str; 15] = [
     "node/kv-cli/",
     "node/setup/",
     "node/spec/",
+    "node/v1/",
+];
+
+/// The crates whose types are the API's documents and the command line's output. `removed.txt` may list their lines.
+const INTERFACE_CRATES: [&str; 4] = [
+    "node/commands/cli/",
+    "node/net/v1/",
+    "node/cli/",
     "node/v1/",
 ];
 
@@ -213,6 +223,8 @@ fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<S
         };
         match same.or_else(extended) {
             Some(index) => _ = unmatched.swap_remove(index),
+            None if INTERFACE_CRATES.iter().any(|it| file.starts_with(it))
+                && removed::lists(&format!("schema.txt: {line}")) => {}
             None => changes.push(format!("{line}\n    (released in {file})")),
         }
     }
@@ -221,8 +233,7 @@ fn changes<'a>(released: &str, current: impl Iterator<Item = &'a Fact>) -> Vec<S
 
 #[test]
 fn released_types_are_unchanged() {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let root = env::var_os("SHOAL_SOURCE").map_or(workspace, PathBuf::from);
+    let root = lists::source();
     let mut files = BTreeMap::new();
     scan_tree(&root, &root, &mut files);
     for release in lists::releases() {
