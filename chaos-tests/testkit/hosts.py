@@ -459,8 +459,8 @@ class LoopbackCluster(BaseCluster):
         scheme = "https://" if self.context_file.exists() else ""
         return super().environment | {"SHOAL_ADDR": ",".join(scheme + it for it in self.endpoints().values())}
 
-    def enrol(self, name: str, site: str | None = None, **keys: object) -> None:
-        """Sets up `m1` with `shoal cluster init`, or another node with `join`, and starts it with these keys."""
+    def enrol(self, name: str, site: str | None = None, first: Sequence[str] = ("init",), **keys: object) -> None:
+        """Sets up `m1` with `shoal cluster` and `first`, or another node with `join`, and starts it with these keys."""
         setup = self.directory / f"{name}.d"
         setup.mkdir()
         keys["data"] = str(self.directory / name)
@@ -471,9 +471,9 @@ class LoopbackCluster(BaseCluster):
         flags = [f"--dir={setup}", f"--name={name}", f"--bind={self.host(name)}"]
         flags += [f"--{key}-port={port}" for key, port in ports.items()]
         if name == "m1":
-            self.shoal("cluster", "init", "--roles=master", *flags)
-            for file in "admin.toml", "recovery.key":
-                (setup / file).rename(self.directory / file)
+            self.shoal("cluster", *first, "--roles=master", *flags)
+            for file in setup / "admin.toml", *setup.glob("recovery.key"):
+                file.rename(self.directory / file.name)
         else:
             role = "--roles=master" if name[0] == "m" else "--roles=agent"
             create = ("cluster", "token", "create", f"--site={site}" if site else role)

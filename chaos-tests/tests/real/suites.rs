@@ -35,6 +35,11 @@ fn compose_projects_match_the_recorded_results_of_docker() {
 }
 
 #[test]
+fn released_snapshots_and_off_site_backups_are_restored_with_all_their_files() {
+    run("compat", &[], &[]);
+}
+
+#[test]
 fn a_dark_site_heals() {
     run("edge", &["busybox", "curl"], &["heal", "--short"]);
 }
