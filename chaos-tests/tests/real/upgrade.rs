@@ -241,7 +241,10 @@ fn assert_contains(actual: &Value, recorded: &Value, path: &str, ignored: &[&str
 }
 
 fn upgrade_in_place(archive: &str) {
-    for release in releases() {
+    let mut releases = releases();
+    releases.retain(|release| release.join(format!("{archive}.tar.gz")).exists());
+    assert!(!releases.is_empty(), "no release has the archive {archive}");
+    for release in releases {
         let mut cluster = Upgraded::unpack(release, archive);
         cluster.start();
         cluster.assert_definitions_kept(&[]);
@@ -275,6 +278,11 @@ fn a_released_log_upgrades_and_unchanged_specs_restart_nothing() {
 #[test]
 fn a_released_snapshot_upgrades_and_unchanged_specs_restart_nothing() {
     upgrade_in_place(recording::ARCHIVES[1]);
+}
+
+#[test]
+fn an_unfinalized_cluster_with_an_older_agent_upgrades_and_unchanged_specs_restart_nothing() {
+    upgrade_in_place(recording::UNFINALIZED);
 }
 
 #[test]

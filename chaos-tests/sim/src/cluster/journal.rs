@@ -1,16 +1,40 @@
 //! Prints what happens in a run if `SHOAL_SIM_LOG` is set. The run itself does not change.
+//!
+//! `SHOAL_SIM_ENTRIES` prints the masters' entries and hashes, from which `chaos-tests/compat` records logs.
 
 use std::fmt::{Arguments, Debug};
 use std::sync::LazyLock;
 
-use shoal_api::Instant;
+use shoal_api::{Index, Instant};
 use shoal_ledger::Entry;
-use shoal_master::LedgerCommand;
+use shoal_master::{LedgerCommand, State};
+use shoal_quorum::{Batch, EntryKind};
 
 use super::Cluster;
 use crate::network::Host;
 
 static IS_ON: LazyLock<bool> = LazyLock::new(|| std::env::var_os("SHOAL_SIM_LOG").is_some());
+static PRINTS_ENTRIES: LazyLock<bool> =
+    LazyLock::new(|| std::env::var_os("SHOAL_SIM_ENTRIES").is_some());
+
+/// Prints the entries that a master stores. One without commands has no bytes.
+#[expect(clippy::print_stdout, reason = "the user has asked for the entries")]
+pub(super) fn stored(host: Host, batch: &Batch) {
+    for entry in batch.entries.iter().filter(|_| *PRINTS_ENTRIES) {
+        let data = entry.data.iter().filter(|_| entry.kind == EntryKind::Data);
+        let hex = Vec::from_iter(data.map(|byte| format!("{byte:02x}")));
+        println!("stored {} {} {}", host.0, entry.index, hex.concat());
+    }
+}
+
+/// Prints the state of the first master that has applied an index.
+#[expect(clippy::print_stdout, reason = "the user has asked for the entries")]
+pub(super) fn applied(host: Host, index: Index, state: &State) {
+    if *PRINTS_ENTRIES {
+        let (hash, level, incarnation) = (state.hash(), state.level().0, state.incarnation().0);
+        println!("applied {} {index} {hash} {level} {incarnation}", host.0);
+    }
+}
 
 #[expect(clippy::print_stdout, reason = "the user has asked for the log")]
 fn print(now: Instant, line: Arguments<'_>) {

@@ -360,6 +360,7 @@ impl Cluster {
         };
         if index > self.newest.0 {
             self.newest = (index, machine.state().clone());
+            super::journal::applied(host, index, &self.newest.1);
             let removed = Fact::MastersRemoved(&machine.leadership().membership.removed);
             self.watch.tell(self.queue.now(), &removed);
             self.watch.tell(
@@ -395,6 +396,7 @@ impl Cluster {
             Output::Send { to, message } => self.send_peer(host, to, message),
             Output::Persist { ticket, batch } => {
                 self.cover_commands(host, &batch);
+                super::journal::stored(host, &batch);
                 self.write_log(host, LogWrite::Batch { ticket, batch });
             }
             Output::SaveSnapshot(snapshot) => self.write_log(host, LogWrite::Save(snapshot)),

@@ -122,8 +122,8 @@ impl Whole {
         if features.has(Feature::Upgrade) {
             // Sites need level 2.
             installed = match features.has(Feature::Sites) {
-                true => any(&mut rng, ["0.2.0", "0.3.0", "0.4.0"]),
-                false => any(&mut rng, ["0.1.0", "0.2.0", "0.3.0", "0.4.0"]),
+                true => any(&mut rng, ["0.2.0", "0.3.0", "0.4.0", "0.5.0"]),
+                false => any(&mut rng, ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"]),
             };
             let mut at = Instant::ZERO + between(&mut rng, faulty / 8, faulty);
             for host in (0..super::MASTERS).map(Host) {
