@@ -1,5 +1,6 @@
 //! What a request would change in the ledger.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use shoal_api::task::Demand;
 use shoal_api::{AgentId, NodeId, ServiceId, ServiceSpec};
 use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
+use shoal_master::State;
 use shoal_master::batch::Step;
 use shoal_proxy::setup::Settings;
 use shoal_spec::origin::Origin;
@@ -125,6 +127,20 @@ impl Change {
             }),
             ..Change::default()
         }
+    }
+
+    /// The change as apply makes it: a definition mounts each volume that it seeds, if that exists.
+    pub(crate) fn as_applied(&self, state: &State) -> Cow<'_, Change> {
+        let exists = |name: &str| state.services.volumes.named.get(name).is_some();
+        let has_volume = |spec: &ServiceSpec| spec.seeds().any(|it| exists(&it.mount.name));
+        let mut change = Cow::Borrowed(self);
+        if self.services.values().flatten().any(|it| has_volume(it)) {
+            let all = change.to_mut().services.values_mut().flatten();
+            for spec in all.filter(|it| has_volume(it)) {
+                Arc::make_mut(spec).mount_seeds(exists);
+            }
+        }
+        change
     }
 
     /// Adds a command for one service.

@@ -64,11 +64,13 @@ use world::{Comparison, World};
 
 /// The consequences of a change that the caller may know, the worst first.
 pub fn analyze(context: &Context<'_>, change: &Change) -> Vec<Warning> {
+    let change = &change.as_applied(&context.view.state);
     compare(&Comparison::new(context, change, predict))
 }
 
 /// What to ask agents before [`analyze`], for [`Change::refusals`].
 pub fn questions(context: &Context<'_>, change: &Change) -> Vec<Question> {
+    let change = &change.as_applied(&context.view.state);
     needs::hosts::questions(&Comparison::new(context, change, |_| Default::default()))
 }
 
@@ -85,6 +87,7 @@ fn compare(both: &Comparison<'_>) -> Vec<Warning> {
 /// The part of [`analyze`] for an API whose responses have no place for a warning: a second writer that is refused, and a
 /// protected path that falls to another service.
 pub fn objections(context: &Context<'_>, change: &Change) -> Vec<Warning> {
+    let change = &change.as_applied(&context.view.state);
     let (both, mut all) = (Comparison::new(context, change, predict), Vec::new());
     data::writers::compare(&both, &mut all);
     all.retain(|it| it.severity == Severity::Refusal);

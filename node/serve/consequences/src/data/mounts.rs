@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use shoal_api::container::Settings;
+use shoal_api::named;
+use shoal_api::seed::seeds;
 use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::{Place, Use, places};
@@ -16,8 +19,9 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     let (world, mut unused) = (&both.after, BTreeMap::new());
     for edit in &both.edits {
         let [old, new] =
-            [&edit.old, &edit.new].map(|it| it.as_ref().map(places).unwrap_or_default());
+            [&edit.old, &edit.new].map(|it| it.as_ref().map(with_seeds).unwrap_or_default());
         let mut found = replaced(world, &edit.id, &old, &new);
+        found.extend(other_subpath(world, edit));
         if let Some(own) = edit.redefined() {
             found.extend(missing(world, own, &old));
             if found.is_empty() {
@@ -46,6 +50,46 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         out.extend(found);
     }
     out.extend(unused.into_values());
+}
+
+/// The places of a workload, and the volumes that its first write would create.
+fn with_seeds(own: &Definition<'_>) -> Places {
+    let mut all = places(own);
+    for mount in own
+        .demands()
+        .into_iter()
+        .flat_map(seeds)
+        .map(|it| &it.mount)
+    {
+        let (at, writes) = (mount.at.clone(), !mount.read_only);
+        all.entry(Place::Named(mount.name.clone()))
+            .or_insert(Use { at, writes });
+    }
+    all
+}
+
+/// A path keeps its volume, and gets another part of it.
+fn other_subpath(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
+    let parts = |own: &Definition<'_>| {
+        let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+        for demands in own.demands() {
+            for mount in named::mounts(demands).iter().filter(|it| !it.read_only) {
+                let subpath = Settings::among(demands).subpath(&mount.at).unwrap_or(".");
+                all.entry((mount.name.clone(), mount.at.clone()))
+                    .or_default()
+                    .insert(subpath.to_owned());
+            }
+        }
+        all
+    };
+    let (id, new) = (&edit.id, parts(edit.new.as_ref()?));
+    parts(edit.old.as_ref()?).into_iter().find_map(|(key, before)| {
+        let after = new.get(&key).filter(|it| it.is_disjoint(&before))?;
+        let ((name, at), from, to) = (key, before.first()?, after.first()?);
+        let message = format!("{id}: {at} gets the subpath `{to}` of the volume {name}, without the data in `{from}`");
+        let (place, remedy) = (Place::Named(name), "to keep using that data, restore the previous mount");
+        has_data(world, &place).then(|| refusal(id, message, &place, remedy))
+    })
 }
 
 fn is_reported(all: &[Warning], volume: &str) -> bool {

@@ -184,3 +184,24 @@ fn a_project_belongs_to_its_origin_while_it_has_services_or_volumes() {
     assert!(record(&mut cluster, from("git/blog", true)));
     assert_eq!(plan(&mut cluster, from("git/shop", true)), refused);
 }
+
+#[test]
+fn a_path_keeps_its_subpath_and_the_volume_that_it_seeds() {
+    let service = |keys: &str| {
+        let volume = format!("{{ path = '/data', {keys} }}");
+        format!("{}image = 'i'\n", service("db", &volume))
+    };
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&service("source = 'pgdata', subpath = 'db'"));
+    cluster.databases.push("/shop/pgdata");
+    let seed = "subpath = 'db', file.content = 'x', on_write = true";
+    for (keys, is_refused) in [
+        ("source = 'pgdata', subpath = 'bd'".to_owned(), true),
+        (format!("source = 'other', {seed}"), true),
+        (format!("source = 'pgdata', {seed}"), false),
+    ] {
+        let mut found = cluster.plan(&service(&keys));
+        found.retain(|it| it.contains("Volume"));
+        assert_eq!(found, REPLACED[..usize::from(is_refused)], "{keys}");
+    }
+}
