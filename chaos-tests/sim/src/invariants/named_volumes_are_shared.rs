@@ -1,7 +1,8 @@
 //! Source: docs/how-to/volumes.md: all users of a named volume see one directory on one agent.
 //!
 //! Tasks that the ledger did not launch, is stopping or cannot reach may still have an earlier copy. A standby has a
-//! directory of its own, and `site_volumes_have_one_history` checks when it may write there.
+//! directory of its own, and `site_volumes_have_one_history` checks when it may write there. A provisional copy is
+//! allowed only while its volume does not exist.
 
 use shoal_offers::Standing;
 
@@ -29,6 +30,9 @@ impl Invariant for NamedVolumesAreShared {
             {
                 for mount in task.row.assignment.spec.named_volumes() {
                     let binding = state.services.volumes.named.get(&mount.name);
+                    if binding.is_none() && task.row.assignment.spec.is_provisional(mount) {
+                        continue;
+                    }
                     if binding.map(|it| (it.agent, it.created)) != Some((agent, mount.created)) {
                         return Err(format!(
                             "{} on {agent} has {mount:?}, but the volume is {binding:?}",

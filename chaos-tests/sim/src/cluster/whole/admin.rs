@@ -82,6 +82,7 @@ impl Cluster {
         requests.extend(self.operate_channels());
         requests.extend(self.operate_certificates());
         requests.extend(self.operate_layers());
+        requests.extend(self.operate_seeds());
         requests.extend(self.operate_shards());
         requests.extend(self.operate_directories());
         requests.extend(self.operate_project());

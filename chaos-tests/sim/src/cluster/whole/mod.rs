@@ -24,6 +24,7 @@ pub(crate) mod notifications;
 mod outputs;
 mod projects;
 pub(super) mod reboots;
+mod seeds;
 pub(super) mod serversets;
 mod shards;
 mod snapshots;
