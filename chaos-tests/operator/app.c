@@ -6,7 +6,7 @@
 //   /             KEY, RELEASE, $SECRET and the contents of the files in $SHOW
 //   /via/N/PATH   The answer of the Nth HOST:PORT in $PEERS. The host HOST stands for $HOST.
 //   /put/ROW      Appends a row to $DATA/rows, and answers once it is durable.
-//   /rows         All rows
+//   /rows         All rows, from $ROWS if the server only reads them
 //   /verify       200 with the header "X-Token: sesame", and otherwise 401
 #define _GNU_SOURCE
 #include <errno.h>
@@ -81,7 +81,7 @@ static int answer(const char *request, FILE *out) {
     return append(path + 5);
   }
   if (!strcmp(path, "/rows")) {
-    snprintf(file, sizeof file, "%s/rows", variable("DATA"));
+    snprintf(file, sizeof file, "%s/rows", getenv("ROWS") ?: variable("DATA"));
     copy(open(file, O_RDONLY), out);
     return 200;
   }

@@ -151,7 +151,7 @@ class Clients:
         return is_from(key, get(machine.init if address == LOOPBACK else self._lan(machine), address, port, seconds=seconds))
 
     def _use_database(self, facts: Facts, project: Project) -> None:
-        """Writes a row through a neighbour, and reads all rows from each server."""
+        """Writes a row through a neighbour, and reads all rows from each server and from the backup service."""
         key = f"{project.name}/db"
         rows = self.acknowledged.setdefault(key, {})
         for client in facts.of(f"{project.name}/web")[:1]:
@@ -159,13 +159,14 @@ class Clients:
             if client.get(f"/via/0/put/{row}") == key:
                 rows[row] = began, time.time()
                 self.writes += 1
-        for server in facts.of(key):
+        for server in facts.of(key) + facts.of(f"{project.name}/backup"):
             if (page := server.get("/rows")) is None:
                 continue
             stored = set(page.split())
             if missing := rows.keys() - stored:
                 self.oldest_lost[key] = min(self.oldest_lost.get(key, time.time()), *(rows[it][1] for it in missing))
-                self.incidents.setdefault(Harm(Kind.LOST, key), f"{server.machine.name} lacks {len(missing)} of {len(rows)} rows")
+                evidence = f"{server.key} on {server.machine.name} lacks {len(missing)} of {len(rows)} rows"
+                self.incidents.setdefault(Harm(Kind.LOST, key), evidence)
             if marks := {f"{key} {it}" for it in stored if it.startswith("second-writer")} - self._second_writers:
                 self._second_writers |= marks
                 self.incidents[Harm(Kind.WRITERS, key)] = f"a second server opened the rows on {server.machine.name}"
@@ -173,7 +174,7 @@ class Clients:
     def _count_writers(self, facts: Facts) -> None:
         for key in {it.key for it in facts.processes if it.key.endswith("/db")}:
             if len(servers := [it.machine.name for it in facts.of(key) if it.exists()]) > 1:
-                self.incidents[Harm(Kind.WRITERS, key)] = f"it runs on {servers}"
+                self.incidents[Harm(Kind.SERVERS, key)] = f"it runs on {servers}"
 
     def rows(self, key: str) -> list[str]:
         return [row for it in self.fresh().of(key)[:1] for row in (it.get("/rows") or "").split()]

@@ -10,7 +10,7 @@ from clients import Clients, Projects
 from draws import Draws
 from files import USERS, Files
 from fleet import Fleet, Machine
-from harms import Announcement, Harm, Judge, Kind, announced, announced_in_words, require
+from harms import Announcement, Harm, Judge, Kind, announced, announced_in_words, consents, require
 from judges import Judges
 from projects import FINITE, SHOWN, Project
 from terminal import Done, Terminal
@@ -19,13 +19,15 @@ from truth import Truth
 WAIT = "--wait --timeout 90"
 # A snapshot's time is in whole seconds, and is taken beside the freeze.
 SNAPSHOT_SLACK_SECONDS = 1
+# How often the operator repeats a refused experiment with the consent that the refusal names.
+CONSENT_PROBABILITY = 0.4
 
 
 @dataclass(frozen=True)
 class Outcome:
     done: Done
     is_refused: bool = False
-    # Whether a client suffers a harm, which was then asked for or announced.
+    # Whether a client suffers a harm, which was then excused.
     is_harmful: bool = False
 
     @property
@@ -34,8 +36,9 @@ class Outcome:
 
 
 class Operator:
-    def __init__(self, fleet: Fleet, truth: Truth, next_binary: Path) -> None:
-        self.fleet, self.next_binary = fleet, next_binary
+    def __init__(self, fleet: Fleet, truth: Truth, next_binary: Path, avoided: Set[str]) -> None:
+        """The operator abandons an experiment whose dry run has a finding with a code in `avoided`."""
+        self.fleet, self.next_binary, self.avoided = fleet, next_binary, avoided
         self.terminal, self.clients = Terminal(fleet), Clients(fleet, truth)
         self.number, self.draws, self.judges = 0, Draws(""), Judges(self.clients, self.terminal)
         # The project that each directory had at its last successful apply, unless another command has changed it since.
@@ -86,16 +89,18 @@ class Operator:
             self.terminal.must(f"shoal secret set {name} --file secret", name.partition("/")[0])
             self.secrets[name] = value
 
-    def write(self, project: Project) -> str:
-        """Writes the project's files and secrets, and returns the command that applies it."""
-        files = self.files(project)
+    def write(self, project: Project, parent: str = "", repository: str = "") -> str:
+        """Writes the project's files and secrets, and returns the command that applies it. `parent` is for another checkout."""
+        files, directory = self.files(project), str(Path(parent, project.name))
         for name, text in files.contents().items():
-            self.terminal.write(f"{project.name}/{name}", text)
+            self.terminal.write(f"{directory}/{name}", text)
+        if repository or project.origin == "git":
+            self.terminal.clone(directory, repository or project.name)
         self.set_secret(f"{project.name}/users", USERS[project.password])
         for service in project.services.values():
             if service.mount == "secret" and project.form == "native":
                 self.set_secret(f"{service.key}-key", f"content-{service.content}")
-        return "shoal apply " + " ".join(f"{project.name}/{it}" for it in files.documents())
+        return "shoal apply " + " ".join(f"{directory}/{it}" for it in files.documents())
 
     def unchanged(self, project: Project) -> set[str]:
         """The services that the file defines as it did at the last apply."""
@@ -110,7 +115,9 @@ class Operator:
 
         return {it.key for role, it in project.services.items() if role in old.services and definition(project, role) == definition(old, role)}
 
-    def apply(self, project: Project, flags: str = "", *, may_fail: bool = False, asked: Set[Harm] = frozenset()) -> Outcome:
+    def apply(
+        self, project: Project, flags: str = "", *, may_fail: bool = False, insists: bool = False, asked: Set[Harm] = frozenset()
+    ) -> Outcome:
         unchanged, database = self.unchanged(project), f"{project.name}/db"
         finite = [it.key for it in project.services.values() if it.role in FINITE and it.key in unchanged]
 
@@ -122,7 +129,8 @@ class Operator:
         shares_cache = any(it.needs_second_writer for it in project.servers())
         flags += " --allow-second-writer" * (shares_cache and not may_fail and self.has_dry_runs)
         before = runs()
-        outcome = self.change(f"{self.write(project)} {flags}".strip(), project, may_fail=may_fail, asked=asked, spares=unchanged)
+        line = f"{self.write(project)} {flags}".strip()
+        outcome = self.change(line, project, may_fail=may_fail, insists=insists, asked=asked, spares=unchanged)
         if outcome.is_clean:
             self.applied[project.name] = project
             is_repeated = any(new > old for old, new in zip(before, runs(), strict=True))
@@ -164,7 +172,7 @@ class Operator:
         state, done = self.state(), self.terminal.run(f"{line} --dry-run -o json", project, is_quiet=True)
         self.require_same(state, "a dry run")
         document: dict[str, Any] = json.loads(done.stdout or "{}")
-        return done, document if done.returncode == 0 or "findings" in document else {"refusal": done.stderr}
+        return done, document if done.returncode == 0 or {"findings", "refusal"} & document.keys() else {"refusal": done.stderr}
 
     def change(
         self,
@@ -172,31 +180,39 @@ class Operator:
         project: Project | None = None,
         *,
         may_fail: bool = False,
+        insists: bool = False,
         asked: Set[Harm] = frozenset(),
         spares: Set[str] = frozenset(),
     ) -> Outcome:
         """Previews a command that leaves `project` as given, runs it, and judges the result.
 
         `asked` are the harms that it is meant to cause, and `spares` the project's services that it must not restart.
+        If a refusal asks for consent, the operator gives it always if it `insists`, and sometimes if the command `may_fail`.
         """
         name, before, state = project.name if project else "", self.projects, self.state()
         after = self.with_project(project) if project else before
         verb, both = line.split()[1], [*before.values(), *after.values()]
         preview, document = self.preview(line, name) if self.has_dry_runs and verb not in ("resume", "promote") else (None, {})
+        if may_fail and (codes := self.avoided & {it["code"] for it in document.get("findings", [])}):
+            self.terminal.note(f": abandon `{line}`")
+            self.terminal.counts.update(f"avoided {it}" for it in codes)
+            return Outcome(Done(line, 1, "", ""), is_refused=True)
         announcements = announced(document.get("findings", []), both)
-        self.judges.excused |= asked | {harm for it in announcements for harm in it.harms}
-        self.judges.excused |= self.lack_of_room(project, announcements)
+        if not document.get("refusal"):
+            self.judges.excused |= asked | {harm for it in announcements for harm in it.excuses(line)}
+            self.judges.excused |= self.lack_of_room(project, announcements)
         self.expect(after, before)
         # A change that is expected to get stuck is not awaited for long.
         is_doomed = may_fail and any(it.blocks_deployment for it in announcements)
         wait = "" if verb in ("gone", "cluster", "secret", "ingress") else "--wait --timeout 20" if is_doomed else WAIT
         done = self.terminal.run(f"{line} {wait}", name)
         if document.get("refusal") or not preview and done.returncode and state == self.state():
-            require(done.returncode, Judge.TRUTH, "a command succeeds after its dry run was refused", document)
-            require(may_fail, Judge.SERVICE, f"an ordinary `{verb}` is refused", done.stderr)
-            self.require_same(state, "a refused command")
+            flags = self.judge_refusal(line, done, document, state)
+            require(may_fail or insists and flags, Judge.SERVICE, f"an ordinary `{verb}` is refused", done.stderr)
             self.expect(before)
-            self.terminal.counts["refusals"] += 1
+            if flags and (insists or self.draws.chance(f"consents to {flags}", CONSENT_PROBABILITY)):
+                self.terminal.counts["consents"] += 1
+                return self.change(f"{line} {flags}", project, may_fail=may_fail, insists=insists, asked=asked, spares=spares)
             return Outcome(done, is_refused=True)
         if not preview:
             announcements = announced_in_words(done.stderr, both)
@@ -206,6 +222,17 @@ class Operator:
             self.judges.replaceable |= (project.keys | before.get(name, project).keys) - spares
         self.judge_exit(done, preview, project, announcements, may_fail)
         return self.judge_outcome(done, announcements, before, after)
+
+    def judge_refusal(self, line: str, done: Done, document: dict[str, Any], state: list[list[Any]]) -> str:
+        """Returns the flags with which the command would consent to its harms, if there are any."""
+        require(done.returncode, Judge.TRUTH, "a command succeeds after its dry run was refused", document)
+        self.require_same(state, "a refused command")
+        self.terminal.counts["refusals"] += 1
+        flags = [f"--accept {it}" for it in consents(document)]
+        require(all(done.returncode == 1 and it in done.stderr for it in flags), Judge.TRUTH, "a refusal lacks its consent", done)
+        new = [it for it in flags if f"{it} " not in f"{line} "]
+        require(new or not flags, Judge.TRUTH, "a command is refused despite its consent", done.stderr)
+        return " ".join(new)
 
     def lack_of_room(self, project: Project | None, said: list[Announcement]) -> set[Harm]:
         """A service that cannot start also lacks instances if it has a fixed port, and more instances than machines."""
@@ -241,9 +268,10 @@ class Operator:
         self.judges.service()
         self.expect(after)
         self.judges.announcements([] if self.judges.is_half_done else announcements, [before, after])
+        self.judges.protections(before, after)
         is_exposed = self.judges.access()
         self.judges.truth()
-        has_two_writers = any(it.kind == Kind.WRITERS for it in self.clients.incidents)
+        has_two_writers = any(it.kind in (Kind.WRITERS, Kind.SERVERS) for it in self.clients.incidents)
         return Outcome(done, is_harmful=is_exposed or has_two_writers or bool(self.clients.facts.failing))
 
     def snapshots(self, project: Project, away_from: str = "") -> list[dict[str, Any]]:

@@ -43,13 +43,14 @@ class Files:
     def networks(self, service: Service) -> list[str]:
         if self.project.network == "private":
             return ["default"]
-        return ["back"] if service.role in ("db", *FINITE) else ["front"] if service.role in ("proxy", "auth") else ["front", "back"]
+        return ["back"] if service.role in ("db", "backup", *FINITE) else ["front"] if service.role in ("proxy", "auth") else ["front", "back"]
 
     def environment(self, service: Service) -> Document:
         variables = {
             "PEERS": " ".join(self.address(service.role, it) for it in self.peers(service)),
             "LISTEN": "7999" if service.flaw == "wrong_port" else str(self.listen(service.role)) * self.has_image,
-            "DATA": ("/data" if self.has_image else "data") * bool(service.store),
+            "DATA": ("/etc/db" if service.store == "settings" else "/data" if self.has_image else "data") * bool(service.store),
+            "ROWS": "/all/db" * (service.role == "backup"),
             "SHOW": SHOWN.get(service.mount, "") * self.has_image,
             "CRASH": "yes" * (service.flaw == "crash"),
         }
@@ -121,6 +122,26 @@ class Files:
         }
         return keys | flaws.get(service.flaw, {})
 
+    def source(self) -> str:
+        """The name of the database's volume or directory."""
+        return {"": "data", "typo": "dtaa"}.get(wrong := self.project.services["db"].wrong_store, wrong)
+
+    def compose_store(self, service: Service) -> object:
+        source, store = self.source(), self.project.services["db"].store
+        if service.role == "backup":
+            return f"{'./' * (store == 'nested')}{source}:/all:ro"
+        stores = {
+            "named": f"{source}:/data",
+            "directory": f"./{source}:/data",
+            "anonymous": "/data",
+            "host": f"{self.host_directory}:/data",
+            "file": "./rows.txt:/data/rows",
+            "settings": "./settings:/etc/db",
+            "nested": f"./{source}/db:/data",
+            "subpath": {"type": "volume", "source": source, "target": "/data", "volume": {"subpath": "db"}},
+        }
+        return stores.get(service.store)
+
     def compose_service(self, service: Service) -> Document:
         project, role, listen = self.project, service.role, self.listen(service.role)
         keys: Document = {"image": self.image(service), "command": self.arguments(service), "environment": self.environment(service)}
@@ -128,8 +149,8 @@ class Files:
         if role == "sidecar":
             return keys | {"network_mode": f"service:{project.services['web'].name}"}
         keys |= {"network_mode": "host"} if project.network == "host" else {"networks": self.networks(service)}
-        stores = {"named": "data:/data", "directory": "./data:/data", "anonymous": "/data", "host": f"{self.host_directory}:/data"}
         mounts = {"cache": f"{role}-cache:/cache", "file": f"./{role}/app.conf:/etc/app.conf:ro", "directory": f"./{role}:/etc/app:ro"}
+        mounts |= {f"writable_{it}": mounts[it].removesuffix(":ro") for it in ("file", "directory")}
         mounts["bundle"] = f"./{role}-site:/etc/app:ro"
         ports = {
             "published": f"{project.port(role)}:{listen}",
@@ -142,7 +163,7 @@ class Files:
         if role == "web" and "migrate" in project.services:
             awaited["migrate"] = "service_completed_successfully"
         optional = {
-            "volumes": [it for it in (stores.get(service.store), mounts.get(service.mount)) if it],
+            "volumes": [it for it in (self.compose_store(service), mounts.get(service.mount)) if it],
             "tmpfs": ["/scratch"] * (service.mount == "tmpfs"),
             "secrets": [{"source": f"{role}-key", "target": "key"}] * (service.mount == "secret"),
             "ports": [ports[service.port]] if service.port else [],
@@ -185,7 +206,8 @@ class Files:
             keys["health"] = {"http": "/", "port": "http", "interval": "3s", "failures": 10}
         data, content = keys["env"].get("DATA"), {"content": f"content-{service.content}"}
         secret = f"{project.name}/{role}-key"
-        stores = {"named": {"path": data, "source": "data"}, "sized": {"path": data, "size": "16MiB"}}
+        stores = {"named": {"path": data, "source": self.source()}, "sized": {"path": data, "size": "16MiB"}}
+        stores["host"] = {"path": data, "host": str(self.host_directory)}
         mounts = {
             "cache": {"path": "/cache", "source": f"{role}-cache"},
             "file": {"path": SHOWN["file"], "file": content, "read_only": True},
@@ -213,11 +235,12 @@ class Files:
         if not self.is_compose:
             listed = [it for it in services.values() if it.role not in ("job", "sidecar")]
             return {"services.yaml": {"service": {it.id[1:]: self.native_service(it) for it in listed}} | job}
+        declarations = {"external": {"external": True, "name": f"{project.name}_legacy"}, "driver": {"driver": "rexray"}}
         compose = {
-            "name": project.name,
+            "name": "" if project.origin else project.name,
             "services": {it.name: self.compose_service(it) for it in services.values() if it.role != "job"},
             "volumes": {f"{role}-cache": {} for role, it in services.items() if it.mount == "cache"}
-            | ({"data": {}} if services["db"].store == "named" else {}),
+            | ({self.source(): declarations.get(services["db"].wrong_store, {})} if services["db"].store in ("named", "subpath") else {}),
             "secrets": {f"{role}-key": {"file": f"./{role}/app.conf"} for role, it in services.items() if it.mount == "secret"},
             "networks": {"front": {}, "back": {"internal": True}} if project.network == "split" else {},
         }
@@ -229,4 +252,6 @@ class Files:
         for role, service in self.project.services.items():
             if service.mount == "bundle":
                 mounted |= {f"{role}-site/app.conf": f"content-{service.content}", f"{role}-site/padding": "x" * (BUNDLE_BYTES + 1)}
+        seeds = {"file": {"rows.txt": "# rows\n"}, "settings": {"settings/db.conf": "# settings\n"}, "nested": {"data/db/db.conf": "# db\n"}}
+        mounted |= seeds.get(self.project.services["db"].store, {})
         return mounted | {name: json.dumps(it) for name, it in self.documents().items()}

@@ -50,6 +50,19 @@ class Machine(Host):
         self.is_plugged = is_plugged
         self.lan.ip(f"link set {self.name} {'master lan' if is_plugged else 'nomaster'}")
 
+    def mute(self, listeners: Sequence[Host]) -> None:
+        """Drops the TCP segments that it sends to these machines. It still receives theirs."""
+        rules = "".join(f"ip daddr {it.address} meta l4proto tcp drop; " for it in listeners if it is not self)
+        self.run("nft", f"add table ip mute {{ chain out {{ type filter hook output priority 0; {rules}}}; }}")
+
+    def unmute(self) -> None:
+        self.run("nft", "delete table ip mute")
+
+    def make_host_directory(self, name: str) -> None:
+        """Native tasks do not run as root."""
+        (self.disk / "srv" / name).mkdir(exist_ok=True)
+        (self.disk / "srv" / name).chmod(0o777)
+
     def fill_disk(self, is_full: bool) -> None:
         # Processes still write while the size is measured, and tmpfs refuses a size below its use.
         def shrink() -> bool:

@@ -1,5 +1,6 @@
 """The harms that clients can see, the judge of each, and the harms that each of Shoal's findings announces."""
 
+import itertools
 import re
 from collections.abc import Iterable, Set
 from dataclasses import dataclass
@@ -19,7 +20,8 @@ class Judge(StrEnum):
 
 class Kind(StrEnum):
     LOST = "has lost acknowledged writes"
-    WRITERS = "has two writers"
+    WRITERS = "has two writers in one directory"
+    SERVERS = "has two servers"
     DOWN = "lacks instances"
     STALE = "does not run as it was last applied"
     PORT = "does not answer at its port"
@@ -38,7 +40,8 @@ class Harm:
 
     @property
     def judge(self) -> Judge:
-        return {Kind.LOST: Judge.DATA, Kind.WRITERS: Judge.DATA, Kind.EXPOSED: Judge.ACCESS}.get(self.kind, Judge.SERVICE)
+        is_data = self.kind in (Kind.LOST, Kind.WRITERS, Kind.SERVERS)
+        return Judge.DATA if is_data else Judge.ACCESS if self.kind == Kind.EXPOSED else Judge.SERVICE
 
     def __str__(self) -> str:
         return f"{self.service} {self.kind} {self.client}".strip()
@@ -67,11 +70,21 @@ def is_excused(harm: Harm, excused: Set[Harm]) -> bool:
 
 @dataclass(frozen=True)
 class Announcement:
-    """Excuses `harms`. If it is certain, at least one of them must occur."""
+    """If it is certain, at least one of `harms` must occur. `consent` is the value of `--accept` that it names."""
 
     text: str
     harms: frozenset[Harm]
     is_certain: bool = True
+    consent: str = ""
+
+    def excuses(self, line: str) -> set[Harm]:
+        """The harms that this command may cause. A warning alone excuses only an outage, and for an apply not every one."""
+        words = line.split()
+        if ("--accept", self.consent) in itertools.pairwise(words):
+            return set(self.harms)
+        outages = {it for it in self.harms if it.judge == Judge.SERVICE}
+        severe = {it for it in outages if it.kind == Kind.NEIGHBOUR or it.kind == Kind.DOWN and it.service.endswith("/db")}
+        return outages - severe if words[1] == "apply" else outages
 
     @property
     def blocks_deployment(self) -> bool:
@@ -91,7 +104,7 @@ CODES = {
     "volume_replaced": [Kind.LOST],
     "image_volume_discarded": [Kind.LOST],
     "host_directory_left": [Kind.LOST],
-    "second_writer": [Kind.WRITERS],
+    "second_writer": [Kind.WRITERS, Kind.SERVERS],
     "service_stops": [Kind.DOWN],
     "cannot_start": [Kind.STALE],
     "secret_missing": [Kind.STALE],
@@ -107,14 +120,18 @@ CODES = {
 }
 
 
-def keys_by_name(projects: Iterable[Project]) -> dict[tuple[str, str], str]:
-    """The key of each service, by the kind and the name that a finding uses for it or for its rows."""
-    keys = {}
-    for service in (it for project in projects for it in project.services.values()):
-        keys["service", service.id] = service.key
-        if service.store:
-            keys |= {("volume", f"/{service.project}/{it}"): service.key for it in ("data", "dir-data", f"{service.name}.data")}
-    return keys
+def keys_of(kind: str, name: str, projects: Iterable[Project]) -> set[str]:
+    """The service that Shoal calls so, or that keeps its rows in this volume. A project's other volumes are caches."""
+    services = [it for project in projects for it in project.services.values()]
+    if kind == "volume":
+        return {it.key for it in services if it.store and name.startswith(f"/{it.project}/") and not name.endswith("-cache")}
+    return {it.key for it in services if (kind, name) == ("service", it.id)}
+
+
+def consents(document: dict[str, Any]) -> list[str]:
+    """The values of `--accept` that a refused dry run asks for."""
+    refusal = document.get("refusal")
+    return list(refusal["accept"]) if isinstance(refusal, dict) and refusal.get("code") == "needs_consent" else []
 
 
 def harms_to(keys: list[str], kinds: Iterable[Kind]) -> frozenset[Harm]:
@@ -136,28 +153,28 @@ def is_named_by_file(service: Service, message: str) -> bool:
 
 def announced(findings: list[dict[str, Any]], projects: list[Project]) -> list[Announcement]:
     """A note announces no harm, except that a protected port has another way in."""
-    keys, result = keys_by_name(projects), []
+    result = []
     for finding in findings:
         code = finding["code"]
         if code in CODES and (finding["severity"] == "warning" or code == "protection_bypassed"):
-            named = [keys[it["kind"], it["name"]] for it in finding["objects"] if (it["kind"], it["name"]) in keys]
+            named = sorted({key for it in finding["objects"] for key in keys_of(it["kind"], it["name"], projects)})
             # A finding about a file names the key of its service.
             named = named or [it.key for own in projects for it in own.services.values() if is_named_by_file(it, finding["message"])]
             # These findings make the same statement about each of their services.
             groups = [[it] for it in named] if code in ("service_stops", "route_removed", "volumes_lost") else [named]
             # The finding names the services on both sides of the border. Those on one side still reach each other.
             spared = same_site_pairs(projects) if code == "cut_off_by_site" else set()
-            result += [Announcement(f"{code}: {finding['message']}", harms_to(it, CODES[code]) - spared) for it in groups]
+            text, consent = f"{code}: {finding['message']}", finding.get("consent") or ""
+            # An update that cannot start needs a consent only if it first stops the old instance.
+            kinds = CODES[code] + [Kind.DOWN] * bool(code == "cannot_start" and consent)
+            result += [Announcement(text, harms_to(it, kinds) - spared, consent=consent) for it in groups]
     return result
 
 
 # Release 0.4.0 has neither dry runs nor codes. Any of these words beside a service's name counts in its favour.
 WORDS = {
-    r"empty|trash|lost|discard|stays? behind": [Kind.LOST],
-    r"writer|corrupt": [Kind.WRITERS],
     r"stop|cannot (start|run|move|migrate)|no agent|blocked": [Kind.DOWN, Kind.STALE],
     r"no longer|503|served": [Kind.ROUTE, Kind.PORT],
-    r"bypass|protect|password|middleware": [Kind.EXPOSED],
 }
 
 

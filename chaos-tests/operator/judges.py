@@ -3,11 +3,11 @@
 import itertools
 import re
 import time
-from collections.abc import Iterable, Set
+from collections.abc import Callable, Iterable, Set
 from typing import Any
 
 from clients import Clients, Facts, Projects
-from harms import Announcement, Harm, Judge, Kind, ViolationError, is_excused, require
+from harms import Announcement, Harm, Judge, Kind, ViolationError, is_excused, keys_of, require
 from terminal import Terminal
 from truth import LIMIT_SECONDS
 
@@ -30,7 +30,7 @@ class Judges:
     def __init__(self, clients: Clients, terminal: Terminal) -> None:
         self.clients, self.terminal = clients, terminal
         self.first = clients.facts
-        # The harms that the step has asked for or Shoal has announced.
+        # The harms that the step has asked for or consented to, and the outages that Shoal has announced.
         self.excused: set[Harm] = set()
         # For a database that may return to a snapshot, the time before which it must keep its rows.
         self.durable: dict[str, float] = {}
@@ -50,7 +50,7 @@ class Judges:
                 gap = floor - self.clients.oldest_lost.get(harm.service, floor)
                 require(gap <= 0, Judge.DATA, "a write from before the snapshot is lost", f"{harm.service}, {gap:.1f} s older")
             elif harm not in self.excused:
-                raise ViolationError(harm.judge, harm.kind, f"{harm}, unannounced: {evidence}")
+                raise ViolationError(harm.judge, harm.kind, f"{harm}, without consent: {evidence}")
         violations = sorted(self.clients.truth.violations)
         require(not violations, Judge.TRUTH, "status disagrees with a client", f"{violations}: {self.clients.truth.problems}")
 
@@ -77,6 +77,12 @@ class Judges:
             time.sleep(POLL_SECONDS)
         return facts
 
+    def until(self, holds: Callable[[Facts], object], judge: Judge, rule: str, evidence: object) -> None:
+        """Keeps judging the incidents while it waits."""
+        deadline = time.monotonic() + CHANGE_SECONDS
+        while not holds(self.watch(POLL_SECONDS)):
+            require(time.monotonic() < deadline, judge, rule, evidence)
+
     def fail(self, failing: dict[Harm, str]) -> None:
         evidence = "; ".join(f"{harm} ({it})" for harm, it in sorted(failing.items()))
         pages = [it.get("/") for it in self.clients.facts.processes if Harm(Kind.STALE, it.key) in failing]
@@ -102,11 +108,18 @@ class Judges:
                 self.watch(POLL_SECONDS)
 
     def access(self) -> bool:
-        """Returns whether a page is exposed, as announced."""
+        """Returns whether a page is exposed, with consent."""
         exposed = self.clients.scan(self.clients.protected)
         self.clients.incidents |= exposed
         self.safety()
         return bool(exposed)
+
+    def protections(self, before: Projects, after: Projects) -> None:
+        """A route that was protected opens only with consent, even if the file has lost the key."""
+        now_open = {it.key for own in after.values() for it in own.servers() if it.route and not it.guard}
+        opened = [it for own in before.values() for it in own.servers() if it.is_protected and it.key in now_open]
+        exposed = sorted(str(it) for it in self.clients.scan(opened) if it not in self.excused) if opened else []
+        require(not exposed, Judge.ACCESS, "a route loses its protection without consent", exposed)
 
     def problems(self) -> list[dict[str, Any]]:
         status = self.terminal.read("shoal status")
@@ -128,6 +141,10 @@ class Judges:
         for remedy in sorted(remedies - self._followed):
             if remedy.startswith(kinds):
                 self._followed.add(remedy)
+                # These commands ask for an older or an empty volume.
+                if remedy.startswith(("shoal volumes restore ", "shoal volumes remove ")):
+                    name, projects = remedy.split()[3], self.clients.projects.values()
+                    self.excused |= {Harm(Kind.LOST, it) for it in keys_of("service", name, projects) or keys_of("volume", name, projects)}
                 self.terminal.follow(remedy)
                 if remedy.startswith("shoal restart"):
                     self.replaceable |= {it.key for it in self.first.processes}

@@ -26,6 +26,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds to run")
     parser.add_argument("--steps", type=int, help="the steps of each seed; by default 25, or only the named ones")
     parser.add_argument("--skip", action="append", default=[], choices=STEPS, metavar="STEP", help="a step that is never drawn")
+    parser.add_argument("--avoid", action="append", default=[], metavar="CODE", help="make no experiment whose dry run has this finding")
     parser.add_argument("--jobs", type=int, default=1, help="how many clusters run at once")
     parser.add_argument("--from", dest="old", type=Path, help="the binary that the cluster runs until its first upgrade")
     parser.add_argument("--reduce", type=float, default=600, metavar="SECONDS", help="the time for reducing each failure")
@@ -54,7 +55,7 @@ class Search:
         directory = Path(tempfile.mkdtemp(prefix=f"{seed}-", dir=self.directory))
         directory.chmod(0o755)
         flags = [f"--seed={seed}", f"--steps={count}", f"--hold={self.arguments.hold}", f"--inside={directory}"]
-        flags += [f"--skip={it}" for it in self.arguments.skip]
+        flags += [f"--skip={it}" for it in self.arguments.skip] + [f"--avoid={it}" for it in self.arguments.avoid]
         with (directory / "operator.log").open("w") as log:
             output = None if is_shown else log
             subprocess.run([sys.executable, "-B", __file__, *self.binaries, *flags, *named], stdout=output, stderr=output, check=False)
@@ -73,7 +74,7 @@ class Search:
             return result
         step(f"seed {seed} FAILED at step {result.steps[-1] if result.steps else 0}: {result.evidence[:1000]}")
         reduced = result.steps and reduce(result, lambda steps: self.trial(seed, 0, list(map(str, steps))), arguments.reduce)
-        command = [str(Path(__file__).with_name("run").resolve()), str(arguments.shoal.resolve())]
+        command = [str(Path(__file__).with_name("run").resolve()), str(arguments.shoal.resolve()), *(f"--avoid={it}" for it in arguments.avoid)]
         text = script(reduced or result, command + (["--from", str(arguments.old.resolve())] if arguments.old else []))
         file = self.directory / f"repeat-{seed}.sh"
         file.write_text(text)
@@ -97,7 +98,7 @@ def main() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
         first = arguments.old or arguments.shoal
         steps = candidates(arguments.seed, arguments.steps, arguments.named, arguments.skip)
-        result = run_seed(arguments.shoal, first, arguments.inside, arguments.seed, steps, arguments.hold)
+        result = run_seed(arguments.shoal, first, arguments.inside, arguments.seed, steps, set(arguments.avoid), arguments.hold)
         result.save(arguments.inside / "result.json")
         return
     with workspace("operator") as directory, ThreadPoolExecutor(arguments.jobs) as pool:

@@ -8,13 +8,18 @@ from draws import Draws
 
 # The remote site, and the site that the central agents of some seeds belong to.
 REMOTE, HOME = "shop-1", "home"
-ROLES = ("db", "web", "proxy", "worker", "auth", "sidecar", "migrate", "seed", "job")
+ROLES = ("db", "web", "proxy", "worker", "auth", "sidecar", "backup", "migrate", "seed", "job")
 # These write one row to the database, and exit.
 FINITE = ("migrate", "seed", "job")
 PEERS = {"web": ["db"], "worker": ["db", "web"], "proxy": ["web"], "sidecar": ["web"]} | {it: ["db"] for it in FINITE}
 # The mounts whose `content` a page shows, with the path of that file.
 SHOWN = {"file": "/etc/app.conf", "template": "/etc/app.conf", "secret": "/run/secrets/key"}
 SHOWN |= {"directory": "/etc/app/app.conf", "bundle": "/etc/app/app.conf"}
+SHOWN |= {"writable_file": SHOWN["file"], "writable_directory": SHOWN["directory"]}
+# The stores that are a part of a directory or of a volume. A backup service reads the whole.
+PARTS = ("nested", "subpath")
+# The stores that look like configuration: one mounted file, and a directory below /etc.
+COPIES = ("file", "settings")
 # Ordinary mistakes in a definition.
 FLAWS = ("crash", "wrong_port", "unknown_image", "unknown_secret", "too_large", "no_such_rack", "typo")
 
@@ -34,8 +39,10 @@ class Service:
     is_unprivileged: bool = False
     # Whether an update must start a new instance before it stops an old one.
     must_surge: bool = False
-    # Where a database keeps its rows: named, directory, anonymous, image, host or sized.
+    # Where a database keeps its rows: named, directory, anonymous, image, host, sized, or one of `PARTS` and `COPIES`.
     store: str = ""
+    # A store that is not the database's: typo, external (which does not exist) or driver (which Shoal does not have).
+    wrong_store: str = ""
     # scheduled or failover
     snapshots: str = ""
     # Another mount: cache, tmpfs, or one of `SHOWN`.
@@ -90,6 +97,8 @@ class Project:
     is_stopped: bool = False
     # Whether Traefik's labels describe its routes.
     has_labels: bool = False
+    # Where a Compose project without `name` comes from: a git repository, or only a path.
+    origin: str = ""
 
     def edit(self, role: str, **changes: Any) -> "Project":
         return replace(self, services={**self.services, role: replace(self.services[role], **changes)})
@@ -122,9 +131,10 @@ def options(project: Project, role: str, sites: list[str]) -> dict[str, dict[Any
     """The values that each property of a service can take, with their weights."""
     is_compose, is_private = project.form == "compose", project.network != "host"
     mounts = {"": 2, "cache": 2, "tmpfs": 1, "file": 1, "directory": 1, "secret": 2, "bundle" if is_compose else "template": 1}
+    mounts |= {"writable_file": 1, "writable_directory": 1} if is_compose else {}
     mounts = mounts if is_compose or is_private else {"": 1, "secret": 1}
     result: dict[str, dict[Any, float]] = {}
-    if role in FINITE or role == "sidecar":
+    if role in (*FINITE, "sidecar", "backup"):
         return result
     result |= {"mount": dict(mounts), "has_check": {False: 1, True: 2}}
     # The others find their neighbours at a port of their own machine, of which Shoal knows nothing.
@@ -156,16 +166,21 @@ def generate(draws: Draws, number: int, sites: list[str]) -> Project:
     if project.network != "host":
         optional += ["proxy", "auth", "sidecar", *(["job"] if not site else [])]
     roles = ["db", "web", *(it for it in optional if draws.chance(it, 0.3))]
-    stores = {"named": 3, "directory": 3, "anonymous": 1, "image": 1, "host": 3}
+    stores = {"named": 4, "directory": 3, "anonymous": 1, "image": 1, "host": 2} | dict.fromkeys(PARTS, 1)
+    # In a site, such a mount is read-only, and the database could not start.
+    stores |= {} if site else dict.fromkeys(COPIES, 1)
     if form == "native":
-        stores = {"named": 1, "sized": 1}
+        stores = {"named": 2, "sized": 2, "host": 1} | ({"image": 1} if project.network != "host" else {})
+    store = draws.child("db").pick("store", stores)
+    roles += ["backup"] * (store in PARTS)
     services = {}
     for role in roles:
         own = draws.child(role)
         values: dict[str, Any] = {key: own.pick(key, it) for key, it in options(project, role, sites).items()} | {"site": site}
-        service = Service(name, role, role, store=own.pick("store", stores) if role == "db" else "", **values)
+        service = Service(name, role, role, store=store * (role == "db"), **values)
         services[role] = service if own.chance("careless", 0.1) else careful(service, project, roles)
-    return replace(project, services=services)
+    origin = draws.pick("origin", {"": 2, "git": 2, "path": 1}) if form == "compose" else ""
+    return replace(project, services=services, origin=origin)
 
 
 def careful(service: Service, project: Project, roles: list[str]) -> Service:
@@ -175,7 +190,7 @@ def careful(service: Service, project: Project, roles: list[str]) -> Service:
         service = replace(service, guard="")
     if service.guard:
         service = replace(service, port="", guard="password" if service.guard == "labels" else service.guard)
-    if service.store == "host":
+    if service.store in ("host", *COPIES):
         service = replace(service, snapshots="")
     if service.snapshots == "failover" and service.store != "named":
         service = replace(service, snapshots="scheduled")

@@ -6,16 +6,34 @@ import signal
 from draws import InapplicableError
 from driver import WAIT, Operator, weighted
 from harms import Harm, Judge, Kind, announced, require
-from projects import Project
+from projects import COPIES, PARTS, Project
 from testbed import until
+
+# Five intervals of the schedule.
+NOTICE_SECONDS = 50
 
 
 def has_volume(project: Project) -> bool:
-    return project.services["db"].store != "host"
+    return project.services["db"].store not in ("host", *COPIES)
 
 
 def has_one_volume(project: Project) -> bool:
-    return has_volume(project) and project.services["db"].mount != "cache"
+    """Whether the database has one volume, which it does not share."""
+    database = project.services["db"]
+    return has_volume(project) and database.store not in PARTS and not database.mount.startswith(("cache", "writable"))
+
+
+@weighted(3)
+def mistype_volume(op: Operator) -> None:
+    """Gives the database another volume. After a consent to that, the correct file must bring back the rows."""
+    project = op.project(lambda it: it.services["db"].store in ("named", "directory", *PARTS))
+    database = project.services["db"]
+    is_declared = project.form == "compose" and database.store in ("named", "subpath")
+    wrong = op.draws.pick("wrong store", {"typo": 2} | ({"external": 1, "driver": 1} if is_declared else {}))
+    rows = set(op.clients.acknowledged[database.key])
+    if not op.apply(project.edit("db", wrong_store=wrong), op.draws.pick("flags", ["", "--force"]), may_fail=True).is_refused:
+        op.apply(project, "--force", insists=True)
+        require(rows <= set(op.clients.rows(database.key)), Judge.DATA, "a replaced volume has lost its rows", database.key)
 
 
 def move(op: Operator, project: Project, target: str) -> bool:
@@ -23,7 +41,7 @@ def move(op: Operator, project: Project, target: str) -> bool:
     database = project.services["db"]
     started = json.loads(op.terminal.must(f"shoal volumes move {database.id} --to {target} --detach -o json", project.name))
     announcements = announced(started.get("findings", []), [project])
-    op.judges.excused |= {harm for it in announcements for harm in it.harms}
+    op.judges.excused |= {harm for it in announcements for harm in it.excuses("shoal volumes move")}
 
     def phase() -> str:
         return str(next(it["phase"] for it in op.terminal.read("shoal volumes moves")["transfers"] if it["id"] == started["id"]))
@@ -42,7 +60,7 @@ def move_volume(op: Operator) -> None:
     database = project.services["db"]
     source = op.clients.facts.of(database.key)[0].machine
     target = op.draws.pick("target", [it.name for it in op.fleet.agents_of(database.site) if it is not source])
-    op.judges.replaceable |= {database.key}
+    op.judges.replaceable |= {database.key, f"{project.name}/backup"}
     if move(op, project, target):
         move(op, project, source.name)
 
@@ -117,6 +135,33 @@ def restore_in_place(op: Operator) -> None:
     replace_data(op, project, rows, f"{line} --yes")
     if not database.snapshots:
         op.terminal.must(f"shoal volumes delete-snapshot {taken['id']}", project.name)
+
+
+@weighted(1.5)
+def notice_late(op: Operator) -> None:
+    """Damages the rows, and looks for an earlier snapshot only after several more, or after the schedule was removed."""
+    project = op.project(has_one_volume)
+    if not project.services["db"].snapshots:
+        op.apply(project := project.edit("db", snapshots="scheduled"))
+    database = project.services["db"]
+
+    def taken() -> set[str]:
+        return {it["id"] for it in op.snapshots(project)}
+
+    until("the database has a snapshot", taken, 90, 1)
+    earlier = taken()
+    rows = {row for row, times in op.clients.acknowledged[database.key].items() if times[1] < op.snapshots(project)[0]["taken"] - 1}
+    op.terminal.note(f": damage the rows of {database.id}")
+    op.judges.watch(NOTICE_SECONDS)
+    if op.draws.chance("ends the schedule", 0.4):
+        op.apply(project := project.edit("db", snapshots=""))
+        kept = taken()
+        op.terminal.must(f"shoal volumes snapshot {database.id}", project.name)
+        op.judges.watch(3)
+        require(kept <= taken(), Judge.DATA, "a removed schedule deletes snapshots", kept - taken())
+    left = [it["id"] for it in op.snapshots(project) if it["id"] in earlier]
+    require(left, Judge.DATA, "no snapshot from before an accident is left", database.key)
+    replace_data(op, project, rows, f"shoal volumes restore {database.id} --at {left[-1]} --yes")
 
 
 @weighted(2)

@@ -5,18 +5,23 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import replace
 
+from clients import Facts, is_from
 from draws import InapplicableError
 from driver import WAIT, Operator, weighted
 from fleet import Machine
 from harms import Harm, Judge, Kind, require
 from hosts import run
-from projects import REMOTE
-from steps_projects import next_release
+from projects import REMOTE, Project
+from steps_data import has_volume
+from steps_projects import MAX_PROJECTS, create, next_release
 from terminal import quoted_commands
 from testbed import until
 
 MAX_AGENTS = 4
+# How long an override is watched after the uplink has returned.
+OVERRIDE_SECONDS = 15
 
 
 @weighted(5)
@@ -36,6 +41,12 @@ def drain(op: Operator) -> None:
     op.terminal.must(f"shoal undrain {machine.name}")
 
 
+def repeat(op: Operator, line: str, project: Project) -> None:
+    """Runs a command after a fault, until it succeeds."""
+    op.applied.pop(project.name, None)
+    until("the command succeeds again", lambda: op.terminal.run(f"{line} --force {WAIT}", project.name).returncode == 0, 150, 5)
+
+
 def suffer(op: Operator, inject: Callable[[], object], heal: Callable[[], object], seconds: float) -> None:
     """Injects a fault, perhaps during a command, which is repeated after the fault has ended."""
     project = op.project() if op.projects and op.draws.chance("during a command", 0.5) else None
@@ -53,8 +64,7 @@ def suffer(op: Operator, inject: Callable[[], object], heal: Callable[[], object
     if project:
         command.wait(150)
         op.expect(op.with_project(new))
-        op.applied.pop(project.name, None)
-        until("the command succeeds again", lambda: op.terminal.run(f"{line} --force {WAIT}", project.name).returncode == 0, 150, 5)
+        repeat(op, line, project)
 
 
 def outage(op: Operator) -> float:
@@ -148,6 +158,61 @@ def cut_uplink(op: Operator) -> None:
 
 
 @weighted(2)
+def override_on_site(op: Operator) -> None:
+    """Suspends or rolls back a service in a dark site, while a release waits at the masters. The release is the older decision."""
+    project = op.project(lambda it: it.services["web"].site == REMOTE)
+    role = op.draws.pick("role", [it for it in project.targets() if it != "db" and project.services[it].site == REMOTE])
+    service, site, box = project.services[role], op.fleet.site, op.draws.pick("box", [it.name for it in op.fleet.agents_of(REMOTE)])
+    verb = op.draws.pick("verb", {"suspend": 2, "rollback": 1})
+    if verb == "rollback":
+        op.apply(project)
+        op.apply(project.edit(role, release=1000 + op.number))
+    new, boxes = project.edit(role, release=op.number), op.fleet.agents_of(REMOTE)
+
+    def is_dark() -> bool:
+        return any(it["condition"] == "site_dark" for it in op.judges.problems())
+
+    def holds(facts: Facts) -> bool:
+        return {it.release for it in facts.of(service.key)} == (set() if verb == "suspend" else {service.release})
+
+    op.judges.has_fault = op.judges.had_fault = True
+    act(op, "cut the uplink of", boxes, lambda _: site.cut())()
+    until("the site is dark", is_dark, 90, 1)
+    op.terminal.must(op.write(new), project.name)
+    done = op.terminal.run_on(op.fleet.named([box])[0], f"shoal {verb} {service.id}")
+    require(done.returncode == 0, Judge.SERVICE, f"a local `{verb}` is refused", done.stderr)
+    op.judges.until(holds, Judge.TRUTH, "a local override has no effect", service.key)
+    act(op, "reconnect", boxes, lambda _: site.heal())()
+    until("the site is back", lambda: not is_dark(), 90, 1)
+    for _ in range(OVERRIDE_SECONDS):
+        require(holds(op.judges.watch(1)), Judge.SERVICE, "an earlier change ends a local override", service.key)
+    op.terminal.must(f"shoal site clear {service.id}")
+    op.judges.has_fault = False
+    op.expect(op.with_project(new))
+    repeat(op, op.write(new), new)
+
+
+@weighted(2)
+def edit_while_away(op: Operator) -> None:
+    """Changes a database while another machine is off. The old instance or the new one must run."""
+    project = op.project(has_volume)
+    database = project.services["db"]
+    home = op.clients.facts.of(database.key)[0].machine
+    machines = [op.machine(lambda it: it is not home and it in op.fleet.agents_of(database.site))]
+    snapshots = op.draws.pick("snapshots", {"": 1, "scheduled": 1, "failover": 4 if database.store == "named" else 1})
+    allow_failovers(op)
+    op.judges.has_fault = op.judges.had_fault = True
+    act(op, "cut the power of", machines, Machine.power_off)()
+    until("status misses the machine", lambda: any(it["condition"] in ("agent_disconnected", "site_dark") for it in op.judges.problems()), 90, 1)
+    op.terminal.run(f"{op.write(project.edit('db', release=op.number, snapshots=snapshots))} --wait --timeout 25", project.name)
+    rule = "an apply stops a database that it cannot replace"
+    op.judges.until(lambda facts: any(is_from(it.key, it.get("/")) for it in facts.of(database.key)), Judge.SERVICE, rule, database.key)
+    act(op, "boot", machines, Machine.boot)()
+    op.judges.has_fault = False
+    repeat(op, op.write(project), project)
+
+
+@weighted(2)
 def full_disk(op: Operator) -> None:
     machines = [op.machine()]
     allow_failovers(op)
@@ -184,7 +249,7 @@ def restart_node(op: Operator) -> None:
 
 def join(op: Operator, machine: Machine, roles: str) -> None:
     for name in op.projects:
-        (machine.disk / "srv" / name).mkdir(exist_ok=True)
+        machine.make_host_directory(name)
     if roles == "agent" and op.fleet.controls_hosts and op.draws.chance("enrolls", 0.5):
         fingerprint = op.fleet.ask_to_join(machine, op.terminal.must("shoal cluster token create --enroll"))
         require(fingerprint in op.terminal.must("shoal cluster approve"), Judge.TRUTH, "a waiting machine is not listed", fingerprint)
@@ -219,7 +284,7 @@ def replace_machine(op: Operator) -> None:
         op.judges.replaceable |= op.keys_on(machine)
         op.change(f"shoal drain {machine.name} --move-volumes")
     for project in op.projects.values():
-        if f"{project.name}/db" in op.keys_on(machine) and project.services["db"].snapshots:
+        if f"{project.name}/db" in op.keys_on(machine) and has_volume(project):
             op.allow_return_to_snapshot(project, machine.name)
     op.judges.has_fault = op.judges.had_fault = op.judges.has_lost_machine = True
     act(op, "scrap", [machine], fleet.retire)()
@@ -228,9 +293,9 @@ def replace_machine(op: Operator) -> None:
     op.judges.watch(op.draws.pick("seconds", [4, 12]))
     op.judges.truth()
     if is_master or op.draws.chance("evicts it", 0.4):
-        op.change(f"shoal cluster evict --yes {machine.unique_name()}")
+        op.change(f"shoal cluster evict --yes {machine.unique_name()}", insists=True)
     else:
-        op.change(f"shoal gone --yes {machine.name}")
+        op.change(f"shoal gone --yes {machine.name}", insists=True)
     if is_master:
         fleet.masters.append(successor)
         join(op, successor, fleet.master_roles)
@@ -239,7 +304,7 @@ def replace_machine(op: Operator) -> None:
 
 @weighted(1.5)
 def restore_masters(op: Operator) -> None:
-    """All masters lose their disks, perhaps after a release that the backup lacks."""
+    """All masters lose their disks, perhaps after a release or with a stopped project that the backup lacks."""
     fleet, projects = op.fleet, op.projects
     if fleet.master_roles != "master":
         raise InapplicableError
@@ -249,6 +314,13 @@ def restore_masters(op: Operator) -> None:
     if projects and op.draws.chance("release", 0.5):
         op.apply(next_release(op, project := op.project()))
         del op.applied[project.name]
+    elif len(projects) < MAX_PROJECTS:
+        create(op)
+    unknown = [it for name, it in op.projects.items() if name not in projects]
+    for project in unknown:
+        op.judges.settle()
+        op.change(f"shoal suspend {project.name}", replace(project, is_stopped=True))
+        op.terminal.tokens.discard(project.name)
 
     def reinstall(machine: Machine) -> None:
         machine.power_off()
@@ -271,6 +343,9 @@ def restore_masters(op: Operator) -> None:
     op.secrets = secrets
     op.expect(projects)
     op.judges.service()
+    for project in unknown:
+        # The masters hold all services until the agents have reported, which `--wait` outlasts.
+        op.apply(project)
 
 
 @weighted(0.5)

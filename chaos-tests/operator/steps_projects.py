@@ -14,11 +14,11 @@ from testbed import until
 
 MAX_PROJECTS = 3
 # The stores that `docker compose down -v` discards, and Shoal's own kind.
-VOLUMES = ("named", "anonymous", "image", "sized")
+VOLUMES = ("named", "anonymous", "image", "subpath", "sized")
 
 
 def create_token(op: Operator, project: Project) -> None:
-    needs_host = project.form == "compose" and (project.network == "host" or project.services["db"].store == "host")
+    needs_host = project.form == "compose" and project.network == "host" or project.services["db"].store == "host"
     grants = f"--allow-{'' if needs_host else 'container-'}root --publish-ports {project.port('db')}-{project.port('job')}"
     (op.fleet.directory / f"files/{project.name}.toml").unlink(missing_ok=True)
     flags = f"--role deployer --prefix /{project.name} {grants} --context-file {project.name}.toml"
@@ -27,7 +27,7 @@ def create_token(op: Operator, project: Project) -> None:
 
 
 def stops_in(done: Done) -> list[str]:
-    """A project stops only after its services with sized volumes, which the refusal names."""
+    """In earlier releases, a project stops only after its services with sized volumes, which the refusal names."""
     return [it for it in quoted_commands(done.stderr) if done.returncode and it.startswith("shoal stop /")]
 
 
@@ -52,12 +52,16 @@ def create(op: Operator) -> None:
     project = generate(op.draws, op.number, op.fleet.sites)
     project = replace(project, has_labels=op.translates_labels and project.form == "compose")
     for machine in op.fleet.machines:
-        (machine.disk / "srv" / project.name).mkdir()
+        machine.make_host_directory(project.name)
     if project.services["db"].store == "directory" and op.draws.chance("existing data", 0.5):
         op.terminal.write(f"{project.name}/data/rows", "row-imported\n")
         op.clients.acknowledged[f"{project.name}/db"] = {"row-imported": (0, 0)}
     if op.draws.chance("token", 0.5):
         create_token(op, project)
+    if project.form == "compose" and project.services["db"].store == "named" and op.draws.chance("foreign volume", 0.3):
+        wrong = op.draws.pick("wrong store", ["external", "driver"])
+        done = op.terminal.run(op.write(project.edit("db", wrong_store=wrong)), project.name)
+        require(done.returncode, Judge.DATA, "an empty volume stands in for one that is elsewhere", wrong)
     if not op.apply(project, may_fail=True).is_clean:
         discard(op, project)
 
@@ -73,7 +77,7 @@ def try_out(op: Operator, old: Project, new: Project, flags: str = "") -> None:
     """Applies a file, and returns to the old one if the new one does harm."""
     outcome = op.apply(new, flags, may_fail=True)
     if not outcome.is_clean and not outcome.is_refused:
-        op.apply(old, f"--force {flags}")
+        op.apply(old, f"--force {flags}", insists=True)
 
 
 @weighted(22)
@@ -86,7 +90,7 @@ def edit(op: Operator) -> None:
 def move_to_site(op: Operator) -> None:
     """Gives one stateless service another site, or none. Its neighbours stay behind."""
     project = op.project(lambda it: it.network != "host")
-    role = op.draws.pick("role", [it for it in project.targets() if it != "db"])
+    role = op.draws.pick("role", [it for it in project.targets() if it not in ("db", "backup")])
     site = op.draws.pick("site", [it for it in ("", *op.fleet.sites) if it != project.services[role].site])
     try_out(op, project, project.edit(role, site=site))
 
@@ -113,7 +117,7 @@ def release(op: Operator) -> None:
 def release_with_surge(op: Operator) -> None:
     """Asks for a release without downtime, for which a service with a fixed port may have no room."""
     project = op.project(lambda it: it.network != "host")
-    services = [it for it in project.servers() if not (it.store or it.has_container_name or it.mount == "cache" or it.role == "sidecar")]
+    services = [it for it in project.servers() if not (it.store or it.has_container_name or it.mount == "cache" or it.role in ("sidecar", "backup"))]
     role = op.draws.pick("role", {it.role: 9 if it.port == "fixed" else 1 for it in services})
     op.apply(project.edit(role, release=op.number, must_surge=True), may_fail=True)
     op.apply(project.edit(role, release=op.number), "--force")
@@ -159,10 +163,27 @@ def rename(op: Operator) -> None:
     if project.network != "host" and op.draws.chance("forgets the orphan", 0.5):
         # The orphan keeps running. It is another database if the volume belongs to the service's name.
         asked = {Harm(Kind.STALE, it) for it in (service.key, f"{project.name}/sidecar")}
-        asked |= {Harm(Kind.WRITERS, service.key)} if service.store in ("anonymous", "image") else set()
+        asked |= {Harm(Kind.SERVERS, service.key)} if service.store in ("anonymous", "image") else set()
         outcome = op.apply(new, may_fail=True, asked=asked)
-        require("--remove-orphans" in outcome.done.stderr, Judge.TRUTH, "an orphan is not mentioned", outcome.done.stderr)
-    op.apply(new, "--remove-orphans --force")
+        is_mentioned = outcome.is_refused or "--remove-orphans" in outcome.done.stderr
+        require(is_mentioned, Judge.TRUTH, "an orphan is not mentioned", outcome.done.stderr)
+    # Only a volume that belongs to the service's name can be lost.
+    op.apply(new, "--remove-orphans --force", insists=service.store in ("anonymous", "image"))
+
+
+@weighted(3)
+def apply_from_elsewhere(op: Operator) -> None:
+    """Another directory has the project's name. It is a fresh checkout, or it belongs to another application."""
+    project = op.project(lambda it: it.origin and it.name in op.applied)
+    parent = f"elsewhere-{op.number}"
+    if project.origin == "git" and op.draws.chance("same repository", 0.4):
+        op.change(op.write(project, parent), project, spares=project.keys)
+        return
+    other = replace(project.edit("db", release=op.number), origin="path")
+    line, state = op.write(other, parent, op.draws.pick("repository", ["", "another"])), op.state()
+    done = op.terminal.run(f"{line} {op.draws.pick('flags', ['', '--force'])}", project.name)
+    require(done.returncode, Judge.DATA, "another origin takes over a project's data", line)
+    op.require_same(state, "a refused command")
 
 
 @weighted(2)
@@ -188,18 +209,22 @@ def scale(op: Operator) -> None:
     count = op.draws.pick("count", {it: 3 if it == 2 else 1 for it in ([0] if is_single else range(4)) if it != service.instances})
     spares = project.keys - {service.key, *[f"{project.name}/sidecar"] * (service.role == "web")}
     line, new = f"shoal scale {service.id} {count}", project.edit(service.role, instances=count)
-    outcome = op.change(line, new, may_fail=True, spares=spares)
+    # The count asks for several servers, but neither for a shared directory nor for an empty one.
+    asked = {Harm(Kind.SERVERS, service.key)} if count > 1 else set()
+    outcome = op.change(line, new, may_fail=True, asked=asked, spares=spares)
     if outcome.is_refused and "--allow-second-writer" in outcome.done.stderr and op.draws.chance("insists", 0.3):
-        outcome = op.change(f"{line} --allow-second-writer", new, may_fail=True, spares=spares)
+        asked.add(Harm(Kind.WRITERS, service.key))
+        outcome = op.change(f"{line} --allow-second-writer", new, may_fail=True, asked=asked, spares=spares)
     if not outcome.is_refused and (not outcome.is_clean or count == 0 or service.store or service.has_container_name):
         flags = "--force" + " --allow-second-writer" * (service.needs_second_writer and op.has_dry_runs)
-        op.change(f"shoal scale {flags} {service.id} {service.instances}", project, spares=spares)
+        op.change(f"shoal scale {flags} {service.id} {service.instances}", project, insists=bool(service.store) and count > 1, spares=spares)
 
 
 @weighted(3)
 def restart(op: Operator) -> None:
     project = op.project()
-    roles = project.targets() if op.draws.chance("project", 0.4) else [op.draws.pick("role", project.targets())]
+    weights = {it: 3 if it == "db" else 1 for it in project.targets()}
+    roles = project.targets() if op.draws.chance("project", 0.4) else [op.draws.pick("role", weights)]
     keys = {project.services[it].key for it in roles}
     old = [it for it in op.clients.facts.processes if it.key in keys]
     target = project.services[roles[0]].id if len(roles) == 1 else project.name
@@ -234,24 +259,27 @@ def suspend(op: Operator) -> None:
 
 @weighted(5)
 def stop(op: Operator) -> None:
-    """Stops a project and applies it again. Data that went to the trash comes back by the printed remedy."""
+    """Stops a project or its database, and applies it again. Data that went to the trash comes back by the printed remedy."""
     project = op.project()
-    database, flags = project.services["db"], op.draws.pick("flags", {"": 1, "-v": 2})
+    database, flags = project.services["db"], op.draws.pick("flags", {"": 1, "-v": 1})
     asked = {Harm(Kind.LOST, database.key)} if flags and database.store in VOLUMES else set()
     line, stopped = f"shoal stop {flags} {project.name}", replace(project, is_stopped=True)
+    if not flags and op.draws.chance("only the database", 0.4):
+        line, stopped = f"shoal stop {database.id}", project.edit("db", instances=0)
     done = op.change(line, stopped, may_fail=database.store == "sized", asked=asked).done
     if first := stops_in(done):
         done = op.change(first[0], project.edit("db", instances=0)).done
         op.change(line, stopped)
     rows = set(op.clients.acknowledged[database.key])
     op.apply(project)
-    lists = [it for it in quoted_commands(done.stderr) if it.startswith("shoal trash list") and "-cache" not in it]
-    if lists and op.draws.chance("regrets it", 0.6):
-        entries = op.terminal.read(lists[0]).get("entries")
-        require(entries, Judge.TRUTH, "a printed remedy fails", f"`{lists[0]}` lists nothing")
-        op.change(f"shoal scale {database.id} 0", project.edit("db", instances=0))
-        op.terminal.follow(f"shoal trash restore {max(entries, key=lambda it: it['expires'])['id']}")
-        op.change(f"shoal scale {database.id} 1", project)
+    if asked and op.draws.chance("regrets it", 0.6):
+        lines = [it for it in (done.stderr + done.stdout).splitlines() if "-cache" not in it]
+        remedies = {it for own in lines for it in quoted_commands(own) if it.startswith("shoal trash restore")}
+        require(remedies, Judge.TRUTH, "a removed volume has no remedy", done)
+        op.change(f"shoal suspend {project.name}", replace(project, is_stopped=True))
+        for remedy in sorted(remedies):
+            op.terminal.follow(remedy)
+        op.change(f"shoal resume {project.name}", project)
         require(rows <= set(op.clients.rows(database.key)), Judge.DATA, "the trash has not returned the rows", database.key)
 
 
@@ -358,21 +386,6 @@ def rotate_token(op: Operator) -> None:
     op.terminal.must(f"shoal token extend {project.name}-{op.number} --ttl 100d")
     op.terminal.must(f"shoal token revoke {old}")
     op.refused(f"shoal --context ./old.toml restart {project.name}")
-
-
-@weighted(3)
-def run_job(op: Operator) -> None:
-    project = op.project(lambda it: "job" in it.services and it.services["db"].site == "")
-    job, row = f"{project.name}_job", f"ran-{project.name}/job"
-    before = op.clients.rows(f"{project.name}/db").count(row)
-    preludes = [[], [f"shoal job disable {job}", f"shoal job enable {job}"], ["shoal job pause", "shoal job resume"]]
-    for line in (preludes + [[f"shoal job remove {job}"]])[index := op.draws.pick("prelude", range(4))]:
-        op.terminal.must(line)
-    if index == len(preludes):
-        op.apply(project)
-    op.terminal.must(f"shoal job run --wait {job}", project.name)
-    runs = op.clients.rows(f"{project.name}/db").count(row) - before
-    require(runs == 1, Judge.REPETITION, "a job's run does not write once", runs)
 
 
 @weighted(1)

@@ -8,9 +8,10 @@ import time
 from collections import Counter
 from typing import Any
 
-from fleet import Fleet
+from fleet import Fleet, Machine
 from harms import Judge, ViolationError, require
-from testbed import spawn, step
+from hosts import run
+from testbed import TIMEOUT_SECONDS, spawn, step
 
 Done = subprocess.CompletedProcess[str]
 
@@ -78,6 +79,20 @@ class Terminal:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
             self.transcript.append(f"echo {shlex.quote(text) if len(set(text)) > 1 else f'{len(text)} bytes'} >{name}")
+
+    def clone(self, directory: str, repository: str) -> None:
+        """Makes a directory a checkout. Nothing is fetched."""
+        path, url = self.fleet.directory / "files" / directory, f"https://git.test/{repository}.git"
+        if not (path / ".git").exists():
+            run("git", "init", "--quiet", path)
+            run("git", "-C", path, "remote", "add", "origin", url)
+            self.transcript.append(f"git clone {url} {directory}")
+
+    def run_on(self, box: Machine, line: str) -> Done:
+        """Runs a line that begins with `shoal` as root on a site's machine, through the socket of its agent."""
+        self.note(f"{line} # as root on {box.name}")
+        command = box.command(box.binary, "--addr", f"unix:{box.directory}/data", *shlex.split(line)[1:])
+        return subprocess.run(command, env=box.environment, capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
 
     def follow(self, remedy: str) -> None:
         self.counts["remedies"] += 1

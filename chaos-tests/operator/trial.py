@@ -8,6 +8,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 import steps_data
+import steps_jobs
 import steps_machines
 import steps_projects
 from draws import Draws, InapplicableError
@@ -19,7 +20,7 @@ from testbed import step
 from truth import Truth
 
 # Importing a module adds its steps.
-MODULES = steps_data, steps_machines, steps_projects
+MODULES = steps_data, steps_jobs, steps_machines, steps_projects
 
 Candidates = Iterator[tuple[int, list[str]]]
 
@@ -87,11 +88,11 @@ def keep_evidence(op: Operator) -> None:
         (op.fleet.directory / f"{name}.txt").write_text(op.fleet.attempt(name).stdout)
 
 
-def run_seed(binary: Path, first_binary: Path, directory: Path, seed: int, steps: Candidates, hold: float) -> Result:
+def run_seed(binary: Path, first_binary: Path, directory: Path, seed: int, steps: Candidates, avoided: set[str], hold: float) -> Result:
     """The cluster starts with `first_binary`, and its upgrades install `binary`."""
     result = Result(seed)
     with Fleet(first_binary, directory, Draws(str(seed))) as fleet, Truth(fleet) as truth:
-        op = Operator(fleet, truth, binary)
+        op = Operator(fleet, truth, binary, avoided)
         try:
             for line in f"shoal image load {IMAGE}.tar", f"shoal image load {IMAGE_WITH_VOLUME}.tar", "shoal ingress enable":
                 op.terminal.must(line)

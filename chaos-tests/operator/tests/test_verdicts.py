@@ -5,7 +5,7 @@ import unittest
 from types import SimpleNamespace
 
 from draws import Draws
-from harms import Announcement, Harm, Kind, ViolationError, announced, is_excused
+from harms import Announcement, Harm, Kind, ViolationError, announced, consents, is_excused
 from judges import Judges
 from projects import Project, Service
 from reduction import reduce, script
@@ -15,8 +15,8 @@ SHOP = Project("shop1", 1, "compose", "private", {"db": Service("shop1", "db", "
 LOST, DOWN = Harm(Kind.LOST, "shop1/db"), Harm(Kind.DOWN, "shop1/db")
 
 
-def announcement(code, kind, name, severity="warning"):
-    return announced([{"code": code, "severity": severity, "message": "", "objects": [{"kind": kind, "name": name}]}], [SHOP])
+def announcement(code, kind, name, severity="warning", **keys):
+    return announced([{"code": code, "severity": severity, "message": "", "objects": [{"kind": kind, "name": name}], **keys}], [SHOP])
 
 
 def judges(incident, oldest_lost=0):
@@ -25,11 +25,33 @@ def judges(incident, oldest_lost=0):
 
 
 class Excuses(unittest.TestCase):
-    def test_a_warning_excuses_only_its_harm_to_its_object(self):
+    def test_a_warning_announces_only_its_harm_to_its_object(self):
         self.assertEqual(announcement("volumes_lost", "volume", "/shop1/data")[0].harms, {LOST})
         self.assertEqual(announcement("service_stops", "service", "/shop1/pg")[0].harms, {DOWN})
         self.assertEqual(announcement("volumes_lost", "volume", "/shop1/web-cache"), [])
         self.assertEqual(announcement("volumes_lost", "volume", "/shop1/data", "note"), [])
+
+    def test_a_warning_alone_excuses_no_loss_no_second_writer_and_no_exposure(self):
+        for code in "volumes_lost", "second_writer", "route_unprotected", "protection_bypassed":
+            (warning,) = announcement(code, "service", "/shop1/pg")
+            self.assertEqual(warning.excuses("shoal gone --force host2"), set())
+
+    def test_a_consent_counts_only_if_the_command_gives_it(self):
+        (warning,) = announcement("volume_replaced", "service", "/shop1/pg", consent="volume_replaced:/shop1/pg")
+        self.assertEqual(warning.excuses("shoal apply a.yaml --accept volume_replaced:/shop1/pg"), {LOST})
+        self.assertEqual(warning.excuses("shoal apply a.yaml --accept volume_replaced:/shop1/pg-2"), set())
+        self.assertEqual(warning.excuses("shoal apply a.yaml --force"), set())
+
+    def test_a_warning_excuses_a_stopped_database_for_a_drain_and_not_for_an_apply(self):
+        (database,), (web,) = (announcement("service_stops", "service", it) for it in ("/shop1/pg", "/shop1/web"))
+        self.assertEqual(database.excuses("shoal drain host2"), {DOWN})
+        self.assertEqual(database.excuses("shoal apply a.yaml"), set())
+        self.assertEqual(web.excuses("shoal apply a.yaml"), {Harm(Kind.DOWN, "shop1/web")})
+
+    def test_only_a_refusal_for_consent_offers_one(self):
+        self.assertEqual(consents({"refusal": {"code": "needs_consent", "accept": ["a:b"]}}), ["a:b"])
+        for document in {}, {"refusal": "shoal: no"}, {"refusal": {"code": "invalid"}}:
+            self.assertEqual(consents(document), [])
 
     def test_a_stop_excuses_no_loss_and_no_other_service(self):
         self.assertTrue(is_excused(Harm(Kind.NEIGHBOUR, "shop1/db", "shop1/web"), {DOWN}))
@@ -54,7 +76,7 @@ class Excuses(unittest.TestCase):
         self.assertFalse(warning.is_refuted({LOST}, {LOST}))
 
     def test_a_fault_excuses_no_incident(self):
-        for harm in LOST, Harm(Kind.WRITERS, "shop1/db"), Harm(Kind.EXPOSED, "shop1/web"):
+        for harm in LOST, Harm(Kind.WRITERS, "shop1/db"), Harm(Kind.SERVERS, "shop1/db"), Harm(Kind.EXPOSED, "shop1/web"):
             own = judges(harm)
             own.has_fault = own.had_fault = True
             self.assertRaises(ViolationError, own.safety)
