@@ -127,6 +127,7 @@ impl Applier<'_> {
                 self.state.services.adopt_volume(agent, volume);
             }
         }
+        self.mount_bound_seeds();
         self.revive_volume_users();
     }
 
@@ -149,6 +150,7 @@ impl Applier<'_> {
         let (host, snapshot) = (Arc::clone(&row.info.http.host), self.state.clone());
         let is_first = self.state.services.recovery.stop_awaiting(agent);
         self.adopt_volumes(agent);
+        self.mount_bound_seeds();
         let mut unchanged = Vec::new();
         for (instance, tasks) in older_instances(&snapshot, agent) {
             self.adopt(instance, (agent, &host), &tasks);

@@ -1,17 +1,21 @@
 //! Makes the definitions that seed a volume mount it, once a provisional copy has become that volume.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use shoal_api::named::Binding;
 use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec};
 
 use crate::services::{Consequence, Context, ServiceChange, ServiceRow, Services};
 
-/// Whether a service runs or is about to run a definition that seeds a volume.
-fn seeds(row: &ServiceRow, name: &str) -> bool {
+/// The definitions that a service runs or is about to run.
+fn specs(row: &ServiceRow) -> impl Iterator<Item = &Arc<ServiceSpec>> {
     let former = row.goal.former.iter().map(|it| &it.spec);
-    let mut all = former
-        .chain([&row.spec, &row.goal.spec])
-        .flat_map(|it| it.seeds());
+    former.chain([&row.spec, &row.goal.spec])
+}
+
+fn seeds(row: &ServiceRow, name: &str) -> bool {
+    let mut all = specs(row).flat_map(|it| it.seeds());
     all.any(|it| &*it.mount.name == name)
 }
 
@@ -22,6 +26,23 @@ impl Services {
         name: &'a str,
     ) -> impl Iterator<Item = (&'a ServiceId, &'a ServiceRow)> {
         self.services().filter(move |(_, row)| seeds(row, name))
+    }
+
+    /// The volumes that exist, and that a service seeds without mounting them.
+    pub fn unmounted_seeds(&self) -> BTreeMap<Arc<str>, Binding> {
+        let mut all = BTreeMap::new();
+        for spec in self.services().flat_map(|(_, row)| specs(row)) {
+            let names = spec.seeds().map(|it| &it.mount.name);
+            for name in names.filter(|name| spec.named_volumes().all(|it| it.name != **name)) {
+                all.extend(
+                    self.volumes
+                        .named
+                        .get(name)
+                        .map(|it| (Arc::clone(name), it)),
+                );
+            }
+        }
+        all
     }
 
     /// Whether a new volume on this agent leaves each of its seeders with all volumes on one agent.

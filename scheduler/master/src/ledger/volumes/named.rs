@@ -252,6 +252,7 @@ impl Applier<'_> {
             });
         }
         self.state.services.volumes.named = named;
+        self.mount_bound_seeds();
     }
 
     /// Records the volumes that were created or moved after the backup, from the tasks that an agent reports.

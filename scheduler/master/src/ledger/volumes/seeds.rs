@@ -54,7 +54,21 @@ impl State {
 }
 
 impl Applier<'_> {
-    /// The first written copy becomes the volume, and the instances with other copies are replaced. A later one has diverged.
+    /// Makes services mount the volumes that they seed and that have come to exist, by a write, another user or a restore. The
+    /// instances with other copies are replaced.
+    pub(crate) fn mount_bound_seeds(&mut self) {
+        for (name, binding) in self.state.services.unmounted_seeds() {
+            let copies = self.state.provisional_copies(&name).into_iter();
+            let rivals = copies.filter(|it| it.1 != (binding.agent, binding.created));
+            let rivals = Vec::from_iter(rivals.map(|it| it.0));
+            self.change_services(|services, now, out| {
+                services.mount_seeded(&name, &rivals, now, out)
+            });
+            self.revive_volume_users();
+        }
+    }
+
+    /// The first written copy becomes the volume. A later one has diverged.
     pub(crate) fn keep_written_copy(&mut self, agent: AgentId, copy: &OwnedVolume) {
         let volume = copy
             .terms
@@ -68,9 +82,8 @@ impl Applier<'_> {
         }
         let (name, services) = (copy.owner.service.as_str(), &self.state.services);
         let copies = self.state.provisional_copies(name);
-        let (writers, rivals): (Vec<_>, Vec<_>) =
-            copies.into_iter().partition(|it| it.1 == (agent, created));
-        let instances = |all: Vec<(InstanceId, _)>| Vec::from_iter(all.into_iter().map(|it| it.0));
+        let writers = copies.into_iter().filter(|it| it.1 == (agent, created));
+        let writers = Vec::from_iter(writers.map(|it| it.0));
         let is_wanted = !writers.is_empty() || services.seeders(name).next().is_some();
         let users = Vec::from_iter(copy.owner.users.iter().map(String::as_str));
         if is_wanted
@@ -82,14 +95,10 @@ impl Applier<'_> {
                 .named
                 .bind(name, agent, created, &users)
         {
-            let rivals = instances(rivals);
-            self.change_services(|services, now, out| {
-                services.mount_seeded(name, &rivals, now, out)
-            });
-            self.link_volumes();
-            return self.revive_volume_users();
+            self.mount_bound_seeds();
+            return self.link_volumes();
         }
-        let (instances, scale) = (instances(writers), Scale::Keep);
+        let (instances, scale) = (writers, Scale::Keep);
         // A kill is never refused.
         let _killed = self.change_services(|services, now, out| {
             services.apply(now, ServicesCommand::Kill { instances, scale }, out)

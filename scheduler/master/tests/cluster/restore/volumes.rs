@@ -433,3 +433,12 @@ fn a_restored_ledger_learns_idle_volumes_from_their_agent() {
         }
     }
 }
+
+#[test]
+fn a_seeded_service_joins_the_volume_that_another_service_creates() {
+    let mut world = World::new();
+    world.apply(seeded(1));
+    world.command(set(&world, &[("/other", sharing(&["/x"], 1))]));
+    world.pass(5);
+    assert_eq!((copies(&world).len(), world.tasks().len()), (1, 2));
+}
