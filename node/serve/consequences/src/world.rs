@@ -28,6 +28,9 @@ pub trait Reports {
 
     /// Whether an agent has a secret as a file in its `secrets_dir`.
     fn has_secret_file(&self, name: &str) -> bool;
+
+    /// The `VOLUME` paths of an image that a single instance runs on an agent. Empty until the agent has answered.
+    fn image_volumes(&self, agent: AgentId, image: &str) -> Vec<String>;
 }
 
 /// No reports. [`standing`](crate::standing) needs none.
@@ -38,6 +41,10 @@ impl Reports for () {
 
     fn has_secret_file(&self, _: &str) -> bool {
         false
+    }
+
+    fn image_volumes(&self, _: AgentId, _: &str) -> Vec<String> {
+        Vec::new()
     }
 }
 

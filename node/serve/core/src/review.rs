@@ -253,4 +253,10 @@ impl Reports for Api {
             .values()
             .any(|files| files.iter().any(|it| it == name))
     }
+
+    fn image_volumes(&self, agent: shoal_api::AgentId, image: &str) -> Vec<String> {
+        let known = &self.image_findings().running;
+        let found = known.get(&(agent, image.to_owned()));
+        found.cloned().unwrap_or_default()
+    }
 }

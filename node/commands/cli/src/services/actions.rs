@@ -6,10 +6,11 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
 use shoal_marathon::absolute;
+use shoal_spec::apply::{self, Apply};
 use shoal_v1::services::{AlterService, PATH, ScaleService, ServiceChanged, StopService};
 
 use super::old_master::removal;
-use super::{AlterFlags, Lines, ScaleFlags, await_deployment, report};
+use super::{AlterFlags, Lines, ScaleFlags, await_deployment, refresh, report};
 use crate::foreign::old_master;
 use crate::output::{OutputForm, say};
 use crate::response::{parse, to_json};
@@ -99,13 +100,15 @@ pub(super) fn restart(
     flags: &AlterFlags,
 ) -> Result<(), Failure> {
     let (id, force) = (absolute("", &flags.service), flags.change.force);
-    if flags
-        .review
-        .ends(client, form, &path(&id, "restart"), &AlterService { force })?
-    {
+    let (update, review) = (refresh::plan(client, &id, force)?, &flags.review);
+    let is_done = match &update {
+        Some(update) => review.ends(client, form, apply::PATH, update)?,
+        None => review.ends(client, form, &path(&id, "restart"), &AlterService { force })?,
+    };
+    if is_done {
         return Ok(());
     }
-    let (made, lines) = start_restart(client, &id, force)?;
+    let (made, lines) = start_planned(client, &id, force, update)?;
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, lines)
 }
@@ -115,7 +118,18 @@ pub(super) fn start_restart(
     id: &str,
     force: bool,
 ) -> Result<(Value, Lines), Failure> {
-    let made = match super::refresh::update(client, id, force)? {
+    start_planned(client, id, force, refresh::plan(client, id, force)?)
+}
+
+/// Starts `update` if that replaces the instances, and otherwise a restart.
+fn start_planned(
+    client: &Client,
+    id: &str,
+    force: bool,
+    update: Option<Apply>,
+) -> Result<(Value, Lines), Failure> {
+    let updated = update.map(|it| refresh::start(client, id, &it));
+    let made = match updated.transpose()?.flatten() {
         Some(update) => update,
         None => start(client, id, "restart", &AlterService { force })
             .or_else(|failure| old_master::restart(client, failure, id, force))?,

@@ -15,8 +15,8 @@ use shoal_workload::model::{Pull, Service};
 use crate::output::{report, warn};
 use crate::response::{found, parse, to_json};
 
-/// Starts an update if a recorded tag has moved or a volume is missing, and returns its JSON output.
-pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Value>, Failure> {
+/// The update that replaces a restart, if a recorded tag has moved or a volume is missing.
+pub(super) fn plan(client: &Client, id: &str, force: bool) -> Result<Option<Apply>, Failure> {
     // The restart reports why a service cannot be read.
     let stored = client
         .get(&format!("{DEFINITIONS_PATH}/{}", encode(id)))
@@ -75,7 +75,12 @@ pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Va
         ..Apply::default()
     };
     request.add(id.to_owned(), workload);
-    let applied: Applied = parse(client.post(apply::PATH, &to_json(&request))?)?;
+    Ok(Some(request))
+}
+
+/// Starts such an update, and returns its JSON output unless it changes nothing.
+pub(super) fn start(client: &Client, id: &str, request: &Apply) -> Result<Option<Value>, Failure> {
+    let applied: Applied = parse(client.post(apply::PATH, &to_json(request))?)?;
     let is_updated = applied.services.get(id) == Some(&Outcome::Updated);
     Ok(is_updated.then(|| json!({ "deploymentId": applied.deployment, "version": applied.version, "unchanged": false })))
 }

@@ -13,8 +13,8 @@ use shoal_v1::warning::{Code, Kind, Severity, Warning};
 
 use super::copies;
 use crate::change::Exit;
-use crate::report::{about, listed};
-use crate::world::{Comparison, Edit, World};
+use crate::report::listed;
+use crate::world::{Comparison, World};
 
 /// A volume or a host directory on one agent.
 pub(crate) struct Holding {
@@ -162,7 +162,6 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
             false => _ = discarded.insert(id),
         }
     }
-    out.extend(both.edits.iter().filter_map(|it| unmounted(world, it)));
     let named = world
         .change
         .removed_volumes
@@ -226,35 +225,6 @@ fn kept(world: &World<'_>, id: &ServiceId) -> Option<Warning> {
     Some(note.with_remedy(format!(
         "`shoal volumes remove {id}` moves them to the trash"
     )))
-}
-
-/// Refuses an update after which a service cannot have the anonymous volume with its data, unless it opts out.
-fn unmounted(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
-    let (id, before, after) = edit.update()?;
-    let (old, new) = (edit.old.as_ref()?.native()?, edit.new.as_ref()?.native()?);
-    let is_replicated =
-        after.kind != ServiceKind::Counted || after.instances > 1 || new.standby > Some(0);
-    new.image
-        .as_ref()
-        .filter(|it| is_replicated && it.0.keep_volumes != Some(false))?;
-    let named = &world.state.services.volumes.named;
-    let mut mounts = before
-        .named_volumes()
-        .filter(|it| named.get(&it.name).is_some());
-    let mount = mounts.find(|mount| {
-        old.volumes
-            .iter()
-            .any(|it| it.anonymous && *it.path == *mount.at)
-            && new.volumes.iter().all(|it| *it.path != *mount.at)
-    })?;
-    let why = format!(
-        "each instance starts with an empty VOLUME {}, without the data of the volume {}",
-        mount.at, mount.name
-    );
-    let finding = about(id, Code::ImageVolumeDiscarded, why).about(Kind::Volume, &mount.name);
-    let remedy =
-        "keep one instance, or set `image.keep_volumes` to false if the data is disposable";
-    Some(finding.with_remedy(remedy).unless_accepted(id))
 }
 
 fn lost(world: &World<'_>, own: &Holding, exit: Exit) -> Warning {

@@ -2,6 +2,7 @@
 
 pub(crate) mod copies;
 mod directories;
+mod images;
 pub(crate) mod losses;
 mod mounts;
 mod origins;
@@ -96,6 +97,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     writers::compare(both, out);
     losses::compare(both, out);
     directories::compare(both, out);
+    images::compare(both, out);
     policies::compare(both, out);
     stale::compare(&both.after, out);
     origins::compare(&both.after, out);

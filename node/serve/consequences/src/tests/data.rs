@@ -243,3 +243,30 @@ fn a_host_directory_is_lost_with_its_agent_also_while_its_service_does_not_run()
     cluster.apply(&format!("{db}instances = 0"));
     assert_eq!(cluster.without(&home, Exit::Gone), [lost]);
 }
+
+#[test]
+fn neither_a_restart_nor_a_rollback_erases_the_volume_of_an_image() {
+    let plain = "[service.db]\nimage = 'db'\n";
+    let kept =
+        format!("{plain}volumes = [{{ path = '/data', source = 'db.data', anonymous = true }}]");
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(plain);
+    let restart = Change {
+        restarts: [id("/db")].into(),
+        ..Change::default()
+    };
+    assert_eq!(cluster.of(&restart), ["Refusal ImageVolumeDiscarded /db"]);
+    assert!(cluster.plan(plain).is_empty() && cluster.plan(&kept).is_empty());
+    let disposable = "[service.db]\nimage = { name = 'db', keep_volumes = false }\nenv.A = '1'";
+    assert!(cluster.plan(disposable).is_empty());
+
+    // The service is suspended meanwhile, because these agents cannot carry data over.
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&format!("{plain}instances = 0"));
+    cluster.apply(&kept);
+    assert!(cluster.of(&restart).is_empty());
+    assert_eq!(
+        cluster.plan(plain)[0],
+        "Refusal ImageVolumeDiscarded /db /db.data"
+    );
+}

@@ -50,6 +50,10 @@ impl Reports for Cluster {
     fn has_secret_file(&self, name: &str) -> bool {
         name == "/file"
     }
+
+    fn image_volumes(&self, _: AgentId, image: &str) -> Vec<String> {
+        Vec::from_iter((image == "db").then(|| "/data".to_owned()))
+    }
 }
 
 fn removal(names: &[&str]) -> Change {
