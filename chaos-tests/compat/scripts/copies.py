@@ -3,7 +3,7 @@
 Usage: copies.py record BINARY DIRECTORY
        copies.py restore BINARY
 
-Each archive holds two restore points of one service. Its `points.json` lists the files of both, oldest first.
+Each archive holds restore points of one service. Its `points.json` lists the files of the last two, oldest first.
 """
 
 import hashlib
@@ -136,26 +136,27 @@ def record_offsite(cluster: LoopbackCluster, target: Path) -> None:
     pack(cluster, target, "offsite", "recovery.key")
 
 
-def compare(cluster: LoopbackCluster, agent: str, point: int) -> None:
+def compare(cluster: LoopbackCluster, point: int) -> None:
     wanted = json.loads((cluster.directory / "points.json").read_text())[point]
-    differences = set(files(cluster, agent).items()) ^ set(wanted.items())
+    differences = set(files(cluster, "a2").items()) ^ set(wanted.items())
     check(not differences, f"the files of point {point} differ: {sorted(differences)}")
 
 
-def go_back(cluster: LoopbackCluster, agent: str) -> None:
-    """Finalizes the upgrade, and replaces the data with the older point."""
+def go_back(cluster: LoopbackCluster, kind: str) -> None:
+    """Finalizes the upgrade, and replaces the data with the last but one `snapshot` or `backup`."""
     until("the upgrade is finalized", lambda: cluster.shoal("upgrade", "finalize"), pause=1)
     points = json.loads(cluster.shoal("-o", "json", "volumes", "restore-points", "db"))["restore_points"]
-    cluster.shoal("volumes", "restore", "db", "--at", points[-2]["id"], "--yes")
-    compare(cluster, agent, 0)
+    older = [it["id"] for it in points if it["kind"] == kind][-2]
+    cluster.shoal("volumes", "restore", "db", "--at", older, "--yes")
+    compare(cluster, 0)
 
 
 def restore_snapshots(cluster: LoopbackCluster) -> None:
     cluster.start("m1")
     cluster.start("a2", "--isolation=posix")
     until("/db is restored", lambda: cluster.shoal("volumes", "restore", "db", "--machine-is-off"), pause=1)
-    compare(cluster, "a2", 1)
-    go_back(cluster, "a2")
+    compare(cluster, 1)
+    go_back(cluster, "snapshot")
 
 
 def restore_offsite(cluster: LoopbackCluster) -> None:
@@ -165,9 +166,9 @@ def restore_offsite(cluster: LoopbackCluster) -> None:
     cluster.until_agent("a2")
     for verb in "verify", "restore":
         cluster.shoal("backup", verb)
-    compare(cluster, "a2", 1)
+    compare(cluster, 1)
     check(any(IMAGE in line and "a2" in line for line in cluster.shoal("image", "list").splitlines()), f"a2 lacks {IMAGE}")
-    go_back(cluster, "a2")
+    go_back(cluster, "backup")
 
 
 def record(binary: Path, release: Path) -> None:
