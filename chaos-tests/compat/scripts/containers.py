@@ -271,7 +271,7 @@ def upgrade(cluster: Cluster, new: Path) -> None:
         until_connected(cluster)
         apply_projects(cluster)
         after = observe()
-        check(after == before, f"tasks restarted after {what}: {before} became {after}")
+        check(after == before, f"tasks restarted after {what}: {sorted(before[0] ^ after[0]) or (before[1], after[1])}")
         for host in cluster.agents:
             served = page(f"http://{host.address}:8080/")
             check(served == "hello\n", f"{host.name} serves {served!r} after {what}")

@@ -151,9 +151,11 @@ pub fn clear_contents(keys: &mut Keys) {
 }
 
 impl ProjectRequest {
-    /// Adds a service without the contents of its mounted files, which would double the size of the request.
+    /// Adds a service. That of a project loses the contents of its mounted files, which `earlier` has too.
     pub fn add(&mut self, id: String, mut keys: Keys) {
-        clear_contents(&mut keys);
+        if keys.contains_key("project") {
+            clear_contents(&mut keys);
+        }
         self.services.insert(id, keys);
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! A deployed service gets new volumes only from a request that replaces its instance anyway.
 
+use serde_json::json;
 use shoal_api::{Feature, FormatLevel};
-use shoal_v1::projects::{ProjectRequest, completed};
+use shoal_v1::projects::{ProjectRequest, clear_contents, completed};
 use shoal_workload::model::{Image, Pull, Service};
 
 use super::additions;
@@ -78,9 +79,18 @@ fn is_unchanged(subject: &Subject<'_>) -> Option<bool> {
     if let Some(sites) = &mut sites {
         sites.definition = completed(&sites.definition, plan.additions.get(subject.id)?).ok()?;
     }
-    Some(has_same_tasks(
-        subject.id,
-        deployed,
-        &Definition { service, sites },
-    ))
+    let wanted = Definition { service, sites };
+    let is_same = |old: &Definition| has_same_tasks(subject.id, old, &wanted);
+    Some(is_same(deployed) || without_contents(deployed).is_some_and(|it| is_same(&it)))
+}
+
+/// A definition as a request may send it, with empty mounted files.
+fn without_contents(definition: &Definition) -> Option<Definition> {
+    let (mut keys, mut sites) = (json!(definition.service), definition.sites.clone());
+    clear_contents(keys.as_object_mut()?);
+    if let Some(sites) = &mut sites {
+        clear_contents(&mut sites.definition);
+    }
+    let service = serde_json::from_value(keys).ok()?;
+    Some(Definition { service, sites })
 }

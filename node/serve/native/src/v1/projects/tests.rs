@@ -298,6 +298,16 @@ fn a_deployed_native_service_gains_the_volume_only_when_it_is_replaced() {
 }
 
 #[test]
+fn a_mounted_file_counts_as_changed_only_if_the_request_has_other_contents() {
+    let with = |text| json!({ "volumes": [{ "path": "/motd", "file": { "content": text } }] });
+    let old = definition("confined", with("hello"));
+    for (text, expected) in [("hello", &[][..]), ("", &[]), ("edited", &["web.data"])] {
+        let (new, _) = native(with(text), Some(&old), false);
+        assert_eq!(sources(&new.service), expected, "{text}");
+    }
+}
+
+#[test]
 fn the_host_pid_namespace_is_decided_when_a_definition_changes() {
     use host_pid::Dropped::{Agents, Token, Unchanged};
     let with = |keys| Some(definition("docker_rules", keys));
