@@ -245,7 +245,9 @@ PIPELINES = """
 OLD_CLIENT, OLD_CLUSTER, BOTH_NEW = "old command line", "old cluster", "both new"
 
 # The differences that an upgrade step announces, by pair and command: the difference and the step.
-ACCEPTED: dict[tuple[str, str], tuple[str, str]] = {}
+ACCEPTED: dict[tuple[str, str], tuple[str, str]] = {
+    (pair, "trash list"): ("lacks $.entries[]", "`shoal stop` keeps sized volumes") for pair in (OLD_CLIENT, BOTH_NEW)
+}
 
 
 @dataclass(frozen=True)
