@@ -9,6 +9,8 @@ use std::path::Path;
 use crate::lists::{self, Release};
 
 const FILE: &str = include_str!("../../removed.txt");
+/// Separates a line of the script from its replacement.
+const EDIT: &str = " => ";
 
 /// Why a program that follows the user docs survives a removal.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +50,13 @@ fn fits(pattern: &str, line: &str) -> bool {
 /// Whether `removed.txt` has an item of the form `LIST: LINE`.
 pub fn lists(item: &str) -> bool {
     entries(FILE).iter().any(|(pattern, _)| fits(pattern, item))
+}
+
+/// A line of the release's script, as a user who follows the upgrade steps would write it.
+pub fn upgraded(line: &str) -> &str {
+    let edits = entries(FILE).into_iter();
+    let mut edits = edits.filter_map(|(it, _)| it.strip_prefix("script: ")?.split_once(EDIT));
+    edits.find(|(old, _)| *old == line).map_or(line, |it| it.1)
 }
 
 /// The names in a text. A flag keeps its dashes.
@@ -109,6 +118,7 @@ fn each_removed_line_was_undocumented_or_has_an_upgrade_step() {
     let mut problems = unfounded(FILE, &steps, &documented(&release));
     for (pattern, _) in entries(FILE) {
         let (list, line) = pattern.split_once(": ").expect("an entry names its list");
+        let line = line.split_once(EDIT).map_or(line, |(old, _)| old);
         let read = |directory| fs::read_to_string(release.directory.join(directory).join(list));
         let released = read("interfaces").or_else(|_| read("")).unwrap_or_default();
         if !released.lines().any(|it| fits(line, it)) {

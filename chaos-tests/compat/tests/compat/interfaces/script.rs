@@ -14,6 +14,7 @@ use shoal_fixture::wait::{SOON, check, until};
 
 use super::Items;
 use super::cli::shoal;
+use crate::removed;
 
 /// What one run of a script observed.
 #[derive(Default)]
@@ -36,10 +37,10 @@ pub fn run(cluster: &Cluster, directory: &Path) -> Observed {
         .filter(|l| !l.is_empty() && !l.starts_with('#'))
     {
         let has_fields = !line.starts_with("- ");
-        let line = line.trim_start_matches("- ");
+        let [line, step] = [line, removed::upgraded(line)].map(|it| it.trim_start_matches("- "));
         let step = variables
             .iter()
-            .fold(line.to_owned(), |step, (name, value)| {
+            .fold(step.to_owned(), |step, (name, value)| {
                 step.replace(&format!("{{{name}}}"), value)
             });
         let words: Vec<&str> = step.split(' ').collect();
