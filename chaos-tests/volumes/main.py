@@ -145,7 +145,7 @@ def restores(cluster: Database, load: Load) -> None:
         refusal = cluster.attempt("volumes", "restore", DB)
         check(refusal.returncode and "--machine-is-off" in refusal.stderr, f"the restore was not refused: {refusal}")
         if is_gone:
-            cluster.run(f"gone --yes {lost}")
+            cluster.run(f"gone --yes --accept volumes_lost:{lost} {lost}")
             until("the status asks for a restore", lambda: "volume_lost" in cluster.conditions())
         started = time.monotonic()
         cluster.run(f"volumes restore {DB} {'' if is_gone else '--machine-is-off'}")

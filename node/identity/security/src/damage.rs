@@ -111,7 +111,7 @@ impl Node<'_> {
                  and restore a backup with `shoal cluster restore`"
             ),
             false => format!(
-                "run `shoal gone {name}`, {rejoin}; the reset moves the node's volumes aside, and deletes nothing"
+                "run `shoal gone --accept volumes_lost:{name} {name}`, {rejoin}; the reset moves the node's volumes aside, and deletes nothing"
             ),
         }
     }

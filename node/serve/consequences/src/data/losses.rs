@@ -260,9 +260,8 @@ fn lost(world: &World<'_>, own: &Holding, exit: Exit) -> Warning {
             .with_severity(Severity::Note),
         false => own.finding(world, "will be unavailable"),
     };
-    // The data on a machine that is already away cannot be saved, and the users of a volume wait for a restore.
-    let is_avoidable = world.state.has_session(own.agent) || own.subject.is_none();
-    match exit.is_permanent() && is_avoidable {
+    // A disconnected machine may only be rebooting, and even a snapshot lacks its last writes.
+    match exit.is_permanent() {
         true => finding.with_remedy(remedy).unless_accepted(agent),
         false => finding.with_remedy(remedy),
     }

@@ -127,7 +127,7 @@ fn sized_volumes_shrink_and_go_to_the_trash_only_on_request() {
     cluster.run(300);
     assert_eq!(
         cluster.without("a", Exit::Gone),
-        ["Warning VolumesLost /db a"]
+        ["Refusal VolumesLost /db a"]
     );
 }
 
