@@ -7,6 +7,7 @@ pub(crate) mod losses;
 mod mounts;
 mod origins;
 pub(crate) mod policies;
+mod restores;
 pub(crate) mod stale;
 pub(crate) mod writers;
 
@@ -102,4 +103,5 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     stale::compare(&both.after, out);
     origins::compare(&both.after, out);
     mounts::compare(both, out);
+    restores::compare(both, out);
 }

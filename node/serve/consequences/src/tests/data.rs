@@ -270,3 +270,46 @@ fn neither_a_restart_nor_a_rollback_erases_the_volume_of_an_image() {
         "Refusal ImageVolumeDiscarded /db /db.data"
     );
 }
+
+#[test]
+fn no_volume_is_created_while_an_agent_is_absent_since_a_restore() {
+    use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
+    let mut cluster = Cluster::new(&["a", "b"]);
+    let (raft, term, last) = (RaftId(9), Term(9), cluster.master.applied());
+    let index = shoal_api::Index(last.0 + 1);
+    let disk = Recovered {
+        hard_state: HardState {
+            term,
+            vote: None,
+            commit: index,
+        },
+        snapshot: Some(Snapshot {
+            index: last,
+            term: Term(1),
+            membership: Membership::of(&[raft]),
+            chunks: cluster.master.state().write(),
+        }),
+        entries: vec![LogEntry {
+            index,
+            term,
+            kind: EntryKind::Data,
+            data: shoal_master::incarnation::entry(Incarnation(7), None, NOW),
+        }],
+    };
+    cluster.master = harness::master(raft.0, cluster.now, disk);
+    cluster.agents.clear();
+    cluster.run(5);
+    let mut is_refused = |keys: &str| {
+        let all = cluster.plan(&format!("[service.db]\ncommand = 'x'\n{keys}"));
+        all.contains(&"Refusal VolumeReplaced /db".to_owned())
+    };
+    assert!(!is_refused(""));
+    for volume in ["source = 'data'", "size = '8MiB'"] {
+        let keys = format!("volumes = [{{ path = 'data', {volume} }}]\n");
+        assert!(is_refused(&keys), "{volume}");
+        assert!(!is_refused(&format!("{keys}instances = 0")));
+        assert!(!is_refused(&format!(
+            "{keys}constraints = ['hostname == c']"
+        )));
+    }
+}

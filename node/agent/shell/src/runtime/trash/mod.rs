@@ -591,6 +591,24 @@ mod tests {
     }
 
     #[test]
+    fn a_volume_is_reported_until_it_enters_the_trash_under_the_announced_id() {
+        let home = tempfile::tempdir().unwrap();
+        let trash = VolumeTrash::new(&Sandboxes::new(home.path()), Duration::from_secs(60));
+        let (db, known) = (named("/db"), trash.sandboxes.known());
+        let directory = trash.directory(&db).unwrap();
+        trash.sandboxes.make_volume(&directory, None).unwrap();
+        assert!(known.descriptions::<String>().unwrap().is_empty());
+        for text in ["a long description", "short"] {
+            known.describe(&directory, &text.to_owned()).unwrap();
+            assert_eq!(known.descriptions::<String>().unwrap(), [text]);
+        }
+        assert!(trash.discard(&db, Disposal::Removed).unwrap());
+        assert!(known.descriptions::<String>().unwrap().is_empty());
+        let entry = trash.store.list().unwrap().remove(0);
+        assert_eq!(Some(entry.id), Entry::id_of(&db.terms));
+    }
+
+    #[test]
     fn diverged_data_waits_for_its_disk_and_never_expires() {
         let home = tempfile::tempdir().unwrap();
         let trash = VolumeTrash::new(&Sandboxes::new(home.path()), Duration::ZERO);
