@@ -20,7 +20,7 @@ pub enum Depth {
     Bytes,
 }
 
-/// The digest of a directory without its `mount_points`, which are relative paths that the runtime creates. `None` if it is
+/// The digest of a file, or of a directory without its `mount_points`, which are relative paths that the runtime creates. `None` if it is
 /// larger than any seed.
 ///
 /// # Errors
@@ -33,7 +33,12 @@ pub fn digest(root: &Path, mount_points: &[PathBuf], depth: Depth) -> io::Result
         entries: 0,
         bytes: 0,
     };
-    let fits = walk.directory(&File::open(root)?, Path::new(""))?;
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let root = File::from(rustix::fs::open(root, flags, Mode::empty())?);
+    let fits = match root.metadata()? {
+        about if about.is_dir() => walk.directory(&root, Path::new(""))?,
+        about => about.is_file() && walk.file(&root, &about)?,
+    };
     Ok(fits.then(|| walk.hash.digest128()))
 }
 

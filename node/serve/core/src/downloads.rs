@@ -60,6 +60,7 @@ pub async fn request(
                 )
             }
             Download::CarryOver(carry) => ("/carry-over".to_owned(), serde_json::to_vec(carry)),
+            Download::Adoption(copy) => ("/adoption".to_owned(), serde_json::to_vec(copy)),
             Download::Prerequisites(all) => {
                 let rest = without_cluster_secrets(master, all.clone()).await?;
                 if rest == Prerequisites::default() {

@@ -69,6 +69,7 @@ pub use definitions::secret_fallback::{SecretFallback, secrets_of};
 pub use deployment::autoscale::{Leaning, Measurement, Resized, ScaleRow};
 use deployment::change::ChangeSet;
 pub use deployment::gates::Gates;
+pub use deployment::gates::adoption::Adoption;
 pub use deployment::gates::prefetch::{Download, Prefetch, Prefetched, Recipient, downloads};
 pub use deployment::gates::prerequisites::Prerequisites;
 pub use deployment::gates::start::StartObstacle;

@@ -109,6 +109,7 @@ impl Relayed {
             "/prefetch" => self.prefetch(request).await,
             "/prerequisites" => self.prerequisites(request).await,
             "/carry-over" => self.carry_over(request).await,
+            "/adoption" => self.adoption(request).await,
             "/since" => self.since(asked).await,
             "/log-times" => self.log_times(asked).await,
             "/access-log" => self.access_log(asked.map(str::to_owned)).await,
@@ -192,6 +193,18 @@ impl Relayed {
             return refused(StatusCode::BAD_REQUEST, "a carry-over is required");
         };
         match self.window.hold_data(carry).await {
+            Ok(()) => reply::empty(StatusCode::NO_CONTENT),
+            Err(why) => refused(StatusCode::CONFLICT, why),
+        }
+    }
+
+    async fn adoption(&self, request: Request<Incoming>) -> Reply {
+        let (parts, incoming) = request.into_parts();
+        let bytes = body::read(&parts.headers, incoming).await;
+        let Ok(adoption) = serde_json::from_slice(&bytes.unwrap_or_default()) else {
+            return refused(StatusCode::BAD_REQUEST, "an adoption is required");
+        };
+        match self.window.adopt_copy(adoption).await {
             Ok(()) => reply::empty(StatusCode::NO_CONTENT),
             Err(why) => refused(StatusCode::CONFLICT, why),
         }

@@ -188,3 +188,47 @@ fn an_impossible_carry_over_is_refused() {
     assert!(refusal(|it| it.list[2].1.version = "0.3.0".into()).contains("upgrade that agent"));
     assert!(refusal(|it| it.list[2].1.resources = Resources::new()).contains("no room"));
 }
+
+#[test]
+fn the_gate_adopts_a_writable_copy_that_becomes_a_volume() {
+    use shoal_api::container::InlineFile;
+    use shoal_api::isolation::{Mount, Mounted};
+    use shoal_api::seed::Seed;
+    let file = |text: &'static str| {
+        Setting::File(InlineFile {
+            path: "files-0/a".into(),
+            bytes: text.as_bytes().into(),
+            mode: 0o644,
+        })
+    };
+    for (read_only, text, expected) in [
+        (false, "1", Some(false)),
+        (false, "2", Some(true)),
+        (true, "1", None),
+    ] {
+        let (mut old, mut new) = (docker(1, 1), docker(1, 2));
+        let (at, what) = ("/site".into(), Mount::Sandbox("files-0".into()));
+        old.demands.push(Demand::Mounts(vec![Mounted {
+            at,
+            read_only,
+            what,
+        }]));
+        old.demands.push(Demand::Container(vec![file("1")]));
+        let seed = Setting::Seed(Seed {
+            mount: with_volume(0).named_volumes().next().unwrap().clone(),
+            files: "files-0".into(),
+            is_provisional: false,
+        });
+        new.demands.push(Demand::Container(vec![file(text), seed]));
+        let (mut world, _) = running(old);
+        world.set(&[("/web", new)]).unwrap();
+        let gates = world.services.prefetches(world.now.with(&world.agents));
+        let found = gates.iter().flat_map(|it| &it.downloads).find_map(|it| {
+            let Download::Adoption(it) = it else {
+                return None;
+            };
+            Some(it.is_edited)
+        });
+        assert_eq!(found, expected, "{read_only} {text}");
+    }
+}

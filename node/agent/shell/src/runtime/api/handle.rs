@@ -12,7 +12,7 @@ use shoal_api::overrides::{Command, Refusal};
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::task::Assignment;
 use shoal_api::{AgentId, AgentInfo, ContainerId, TaskKey, Timestamp};
-use shoal_builtin::services::Prerequisites;
+use shoal_builtin::services::{Adoption, Prerequisites};
 use shoal_client::exec::{ExecRequest, Wanted};
 use shoal_mesos::agent::Usage;
 use tokio::net::TcpStream;
@@ -61,6 +61,7 @@ pub struct AgentHandle {
     pressures: Arc<Mutex<Pressures>>,
     sandboxes: Sandboxes,
     context: AgentContext,
+    launcher: Launcher,
     snapshots: mpsc::Sender<oneshot::Sender<AgentSnapshot>>,
     /// Passes the calls of custom executors to the event loop.
     pub executors: mpsc::Sender<ExecutorInput>,
@@ -109,6 +110,7 @@ impl AgentHandle {
             pressures: housekeeper.pressures(),
             sandboxes: launcher.sandboxes.clone(),
             context: launcher.context.clone(),
+            launcher: launcher.clone(),
             snapshots,
             executors,
             containers: Containers::find(
@@ -296,6 +298,20 @@ impl AgentHandle {
         let volumes = self.trash.named_directory();
         self.with_live_tasks(move |context, tasks| carry::hold(context, &volumes, tasks, &carry))
             .await
+    }
+
+    /// Makes a container's writable copy a provisional one, before an update replaces it with a volume.
+    ///
+    /// # Errors
+    /// Why the update must not stop the container.
+    pub async fn adopt_copy(&self, adoption: Adoption) -> Result<(), String> {
+        let launcher = self.launcher.clone();
+        self.with_live_tasks(move |_, tasks| {
+            tasks
+                .iter()
+                .try_for_each(|it| launcher.adopt(it, &adoption))
+        })
+        .await
     }
 
     /// Downloads a file for the next `launches` tasks of a `version` of a service.

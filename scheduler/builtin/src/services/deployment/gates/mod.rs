@@ -6,6 +6,7 @@
 //!
 //! Until the gate opens, the service keeps its old goal, so an instance that crashes is replaced with the old definition.
 
+pub(crate) mod adoption;
 mod dependencies;
 mod jobs;
 pub(crate) mod prefetch;

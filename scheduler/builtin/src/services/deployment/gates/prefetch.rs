@@ -11,6 +11,7 @@ use shoal_api::service::ServiceKind;
 use shoal_api::task::Demand;
 use shoal_api::{AgentId, FormatLevel, Image, ServiceSpec, Timestamp};
 
+use super::adoption::Adoption;
 use super::prerequisites::Prerequisites;
 use crate::fleet::Fleet;
 use crate::limits::PREFETCH_SPARE_AGENTS;
@@ -34,6 +35,8 @@ pub enum Download {
     CarryOver(CarryOver),
     /// No download, but what the agent must confirm first.
     Prerequisites(Prerequisites),
+    /// A writable copy of the container that it replaces, which the agent must keep.
+    Adoption(Adoption),
 }
 
 /// The downloads that the update of one service waits for.
@@ -120,7 +123,10 @@ fn missing(row: &ServiceRow) -> Vec<Download> {
         let is_reused = match download {
             Download::Image(image, _) => !image.fresh && stays(row),
             Download::CachedFile(_) => true,
-            Download::File(_) | Download::CarryOver(_) | Download::Prerequisites(_) => false,
+            Download::File(_)
+            | Download::CarryOver(_)
+            | Download::Prerequisites(_)
+            | Download::Adoption(_) => false,
         };
         !(is_reused && row.goal.former.is_none() && old.contains(download))
     });
@@ -151,7 +157,8 @@ impl Services {
                 && self.at_stake(row).next().is_some()
                 && !missing(row).is_empty()
             || self.at_stake(row).any(|it| it.lost.is_none())
-                && self.prerequisites(row, level).is_some()
+                && (self.prerequisites(row, level).is_some()
+                    || !self.adoptions(row, level).is_empty())
     }
 
     /// The old instances that are serving, or are unreachable and may be.
@@ -192,6 +199,8 @@ impl Services {
             let needed = self.prerequisites(row, now.level).into_iter();
             let needed = needed.map(Download::Prerequisites);
             let carried = carried.into_iter().map(Download::CarryOver);
+            let adopted = self.adoptions(row, now.level).into_iter();
+            let carried = carried.chain(adopted.map(Download::Adoption));
             let may_move = !self.hands_over_directories(row.number, &row.spec);
             let spares = (may_move
                 .then(|| spares(&row.spec, now.fleet))
