@@ -17,7 +17,7 @@ pub struct Origin {
     pub project: String,
     /// The git remote and the path inside the repository, such as `git.example.org/shop/deploy`.
     pub repository: Option<String>,
-    /// The machine and the path on it, such as `laptop:/home/kim/shop/deploy`.
+    /// The machine and the path on it, such as `laptop:/srv/shop/deploy`.
     pub directory: String,
     /// Whether the project is named after this directory. Only then must the origin be the recorded one.
     pub names_project: bool,

@@ -2,13 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::ServiceId;
-use shoal_v1::warning::{Code, Severity, Warning};
+use shoal_v1::warning::Code;
 
-use crate::definition::Id;
-use crate::world::Comparison;
-
-/// The refusals that count as warnings. One without [`Warning::consent`] is never among them.
+/// The refusals that count as warnings. One without a `consent` is never among them.
 #[derive(Clone, Debug, Default)]
 pub struct Consents {
     /// As `CODE:OBJECT`.
@@ -44,35 +40,11 @@ impl Consents {
         self.codes.extend(&other.codes);
         self.objects.extend(other.objects.iter().cloned());
     }
-}
 
-/// Turns the accepted refusals into warnings. All sites of a definition with `sites` share one consent, which has its name.
-pub(crate) fn apply(both: &Comparison<'_>, all: &mut [Warning]) {
-    let given = &both.after.change.consents;
-    for finding in all {
-        let Some((code, object)) = finding.consent.split_once(':') else {
-            continue;
-        };
-        let object = definition_of(both, object).unwrap_or_else(|| object.to_owned());
-        finding.consent = format!("{code}:{object}");
-        if given.named.contains(&finding.consent)
-            || given.codes.contains(&finding.code)
-            || given.objects.contains(&object)
-        {
-            finding.severity = Severity::Warning;
-        }
+    /// Whether it accepts a code for an object.
+    pub(crate) fn accepts(&self, code: Code, object: &str) -> bool {
+        self.named.contains(&code.consent(object))
+            || self.codes.contains(&code)
+            || self.objects.contains(object)
     }
-}
-
-/// The name of the definition with `sites` that has created a service.
-fn definition_of(both: &Comparison<'_>, service: &str) -> Option<String> {
-    let id = Id::Service(ServiceId::new(service).ok()?);
-    let own = both.after.get(&id).or_else(|| both.before.get(&id));
-    Some(
-        own.filter(|it| it.is_member())?
-            .service()?
-            .0
-            .parent()?
-            .to_string(),
-    )
 }

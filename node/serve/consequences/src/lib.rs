@@ -21,6 +21,7 @@
 //! - `loss`, `outlook`: `shoal plan --lose`.
 //! - `placement`: explains and predicts placement.
 //! - `releases`: the target of a rollback.
+//! - `consents`, `refusals`: the harms that a caller accepts.
 //! - `report`, `visibility`: order findings; decide what a caller may see.
 
 mod change;
@@ -35,6 +36,7 @@ mod loss;
 mod needs;
 mod outlook;
 pub mod placement;
+mod refusals;
 pub mod releases;
 mod report;
 #[cfg(test)]
@@ -80,7 +82,7 @@ fn compare(both: &Comparison<'_>) -> Vec<Warning> {
     connections::compare(both, &mut all);
     exposure::compare(both, &mut all);
     needs::compare(both, &mut all);
-    consents::apply(both, &mut all);
+    refusals::weigh(both, &mut all);
     report::calm(all, both.after.change.is_for_sites)
 }
 

@@ -76,7 +76,7 @@ impl Review {
         }
         count(&findings);
         let accepted = findings.iter().filter(|it| !it.consent.is_empty());
-        accepted.for_each(|it| crate::audit::name_object(&it.consent));
+        accepted.for_each(|it| shoal_auth::audit::request::name_object(&it.consent));
         Ok(findings)
     }
 

@@ -70,11 +70,10 @@ export function Message({ text }) {
 /** @param {{error: import("../lib/api.js").ApiError}} props */
 export function ErrorNotice({ error }) {
   // The hint of a missing consent names a flag, and the console has its own controls for that.
-  const [title, ...more] = error.body.accept ? error.message.split("\n") : [error.message, error.body.detail, error.body.hint];
-  const lines = more.filter(Boolean);
+  const lines = [error.body.detail, !error.body.accept && error.body.hint].filter(Boolean);
   return html`
     <div role="alert">
-      <${Notice} tone="bad" title=${html`<${Message} text=${sentence(title)} />`}>
+      <${Notice} tone="bad" title=${html`<span class="prewrap"><${Message} text=${sentence(error.message)} /></span>`}>
         ${lines.map((line) => html`<p class="prewrap"><${Message} text=${line} /></p>`)}
       <//>
     </div>
