@@ -103,14 +103,14 @@ class Trial:
         self.cluster.shoal(*APPLY.split(), "--wait", "--force")
 
     def preview(self, line: str, codes: Set[str], status: int = 0) -> list[Finding]:
-        """Returns the findings of a dry run, which has at least these codes. `--fail-on` must select exactly its warnings."""
+        """Returns the findings of a dry run, which has at least these codes. `--fail-on` must select its warnings that lack consent."""
         state = self.state()
         document = json.loads(self.run(f"{line} --dry-run -o json", status).stdout or "{}")
         findings: list[Finding] = document.get("findings", [])
         step(f"dry run of `{line}`: {[(it['severity'], it['code'], *(own['name'] for own in it['objects'])) for it in findings]}")
         self.report(line, (f"the dry run lacks {it}: {document}" for it in codes - {it["code"] for it in findings}))
         if status == 0:
-            classes = {it["class"] for it in findings if it["severity"] != "note"}.intersection(CLASSES)
+            classes = {it["class"] for it in findings if it["severity"] != "note" and not it.get("consent")}.intersection(CLASSES)
             for selected in [*classes, "all"] if classes else []:
                 self.run(f"{line} --fail-on {selected}", 1)
             if others := set(CLASSES) - classes:
@@ -159,10 +159,14 @@ class Trial:
         self.show(line, status)
         self.report(line, ["a refused command has changed the cluster"] * (state != self.state()))
 
-    def edit(self, *codes: str, targets: Set[str], status: int = 0, **edits: dict[str, Any]) -> list[Finding]:
+    def edit(self, *codes: str, targets: Set[str], status: int = 0, accept: str = "", **edits: dict[str, Any]) -> list[Finding]:
+        """An edit with `accept` must be refused without that consent."""
         self.application.write(**edits)
-        planned = json.loads(self.run("plan shop.yaml job.toml -o json").stdout)["findings"]
-        findings = self.change(APPLY, *codes, targets=targets, status=status)
+        if accept:
+            self.refused(APPLY)
+        consent = f" --accept {accept}" * bool(accept)
+        planned = json.loads(self.run(f"plan shop.yaml job.toml -o json{consent}").stdout or "{}").get("findings")
+        findings = self.change(APPLY + consent, *codes, targets=targets, status=status)
         self.report("plan", [f"reports {planned}, unlike `apply --dry-run`"] * (planned != findings))
         return findings
 
@@ -221,7 +225,7 @@ def apply(trial: Trial) -> None:
     side = {"container": 8000, "hostnames": [SIDE_NAME]}
     trial.edit("protection_bypassed", targets={"/shop/proxy"}, proxy={"x-shoal": {"ports": {"admin": ADMIN, "side": side}}})
     trial.restore()
-    trial.edit("cut_off_by_site", targets={"/shop/cache"}, cache={"x-shoal": {"site": SITE}})
+    trial.edit("cut_off_by_site", targets={"/shop/cache"}, accept="cut_off_by_site:/shop/cache", cache={"x-shoal": {"site": SITE}})
     trial.edit(targets={"/shop/cache"})
     obstacles: list[tuple[str, str, dict[str, Any]]] = [
         ("cannot_start", "cache", {"x-shoal": {"constraints": ["rack == z"]}}),
@@ -270,7 +274,7 @@ def stop(trial: Trial) -> None:
 
 def volumes(trial: Trial) -> None:
     trial.refused("volumes remove shop/data")
-    trial.edit("volume_replaced", targets={"/shop/db"}, db={"volumes": ["spare:/data"]})
+    trial.edit("volume_replaced", targets={"/shop/db"}, accept="volume_replaced:/shop/db", db={"volumes": ["spare:/data"]})
     trial.restore()
     trial.cluster.shoal("volumes", "remove", "shop/spare")
     trial.healthy()
