@@ -428,7 +428,11 @@ pub const INJECTIONS: &[Injection] = {
         ),
         injection(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         injection(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
-        injection(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),
+        injection(
+            S,
+            Machine(IgnoreAgentChanges),
+            &[ONE_SYSTEM_INSTANCE, CONVERGENCE],
+        ),
         injection(S, Machine(IgnoreRecoveryHold), &[RESTORES_WAIT_AND_ADOPT]),
         injection(S, Machine(IgnoreOrphans), &[RESTORES_WAIT_AND_ADOPT]),
     ]
