@@ -120,6 +120,9 @@ class Operator:
     ) -> Outcome:
         unchanged, database = self.unchanged(project), f"{project.name}/db"
         finite = [it.key for it in project.services.values() if it.role in FINITE and it.key in unchanged]
+        # The runs are counted in the database, so two counts are comparable only on one volume.
+        if finite and self.applied[project.name].services["db"].wrong_store != project.services["db"].wrong_store:
+            finite = []
 
         def runs() -> list[int]:
             rows = self.clients.rows(database) if finite else []

@@ -150,7 +150,8 @@ def notice_late(op: Operator) -> None:
 
     until("the database has a snapshot", taken, 90, 1)
     earlier = taken()
-    rows = {row for row, times in op.clients.acknowledged[database.key].items() if times[1] < op.snapshots(project)[0]["taken"] - 1}
+    newest = op.snapshots(project)[0]["taken"]
+    rows = {row for row, times in dict(op.clients.acknowledged[database.key]).items() if times[1] < newest - 1}
     op.terminal.note(f": damage the rows of {database.id}")
     op.judges.watch(NOTICE_SECONDS)
     if op.draws.chance("ends the schedule", 0.4):
