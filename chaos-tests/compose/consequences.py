@@ -234,7 +234,7 @@ def apply(trial: Trial) -> None:
         ("cannot_start", "db", {"volumes": ["data:/data", "/srv/forbidden:/forbidden:ro"]}),
     ]
     for code, name, edit in obstacles:
-        trial.edit(code, targets={f"/shop/{name}"}, status=1, **{name: edit | {"environment": {"RELEASE": "2"}}})
+        trial.edit(code, targets={f"/shop/{name}"}, status=1, accept="", **{name: edit | {"environment": {"RELEASE": "2"}}})
         trial.restore()
 
 
