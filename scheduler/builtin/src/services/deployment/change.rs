@@ -11,6 +11,7 @@ use shoal_api::{
 use super::too_many;
 use crate::limits::{DEPLOYMENT_SHOWN, GROUPS, SERVICE_INSTANCES, SERVICES};
 use crate::reasons::reason;
+use crate::services::compat::level5;
 use crate::services::counters::Counter;
 use crate::services::instances::indexes::partial::Scope;
 use crate::services::row::RootRow;
@@ -300,6 +301,9 @@ impl Services {
             gave: None,
         };
         self.definitions.insert(id, row);
+        if stopped.or(taken_over).is_some() && !level5::trashes_stopped_volumes(level) {
+            self.volumes.stopped.record_takeover(number, version);
+        }
         // Any instances of a stopped service are terminating.
         if stopped.is_none() || stopped == taken_over {
             self.keep_orphans(id, number);

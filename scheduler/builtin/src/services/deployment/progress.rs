@@ -376,11 +376,15 @@ impl Services {
             let wanted = match spec {
                 Some(spec) => Wanted::Spec(Box::new(self.rollback_target(service, spec))),
                 None if known.is_none() || created == Created::Keep => return None,
-                // Marathon's cancellation destroys the volumes of an app that the deployment has created.
-                None => match &self.service(service)?.spec {
-                    own if has_native_format(own) => Wanted::stopping_at(now.level, own),
-                    _ => Wanted::Nothing,
-                },
+                None => {
+                    let own = self.service(service)?;
+                    let has_older_data = self.volumes.stopped.taken_over(own.number).is_some();
+                    match has_older_data || has_native_format(&own.spec) {
+                        true => Wanted::stopping_at(now.level, &own.spec),
+                        // Marathon's cancellation destroys the volumes that the deployment has created.
+                        false => Wanted::Nothing,
+                    }
+                }
             };
             Some(ServiceChange {
                 service: service.clone(),

@@ -111,9 +111,10 @@ impl Volumes {
         }
     }
 
-    /// Drops the layers and the carry-over of a removed service.
+    /// Drops the layers, the carry-over and the takeover of a removed service.
     pub(super) fn remove_service(&mut self, service: u64) {
         self.carries.remove(&service);
+        self.stopped.forget_takeover(service);
         self.remove_layers(service);
     }
 

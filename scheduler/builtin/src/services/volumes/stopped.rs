@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::{FormatLevel, ServiceId, ServiceRefusal};
-use shoal_ledger::Table;
+use shoal_api::{FormatLevel, ServiceId, ServiceRefusal, Timestamp};
+use shoal_ledger::{Proto, Table};
 
 use crate::limits::STOPPED_SERVICES;
 use crate::services::snapshot::tables;
 use crate::services::{Consequence, Moment, ServiceChange, ServiceRow, Services, Wanted, section};
 
 const TABLE: u16 = 110;
+const TAKEOVERS: u16 = 111;
 
 /// The last rows of the stopped services whose sized volumes remain. Empty below format level 6.
 ///
@@ -21,17 +22,27 @@ const TABLE: u16 = 110;
 #[derive(Clone, Debug)]
 pub struct Stopped {
     rows: Table<ServiceId, ServiceRow>,
+    /// The existing services that have the number of an earlier one, by that number.
+    takeovers: Table<u64, Proto<Takeover>>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct Takeover {
+    /// The first version of the later service, in nanoseconds since 1970.
+    #[prost(int64, tag = "1")]
+    version: i64,
 }
 
 impl Default for Stopped {
     fn default() -> Stopped {
         Stopped {
             rows: Table::new(section(TABLE)),
+            takeovers: Table::new(section(TAKEOVERS)),
         }
     }
 }
 
-tables!(Stopped: rows = TABLE);
+tables!(Stopped: rows = TABLE, takeovers = TAKEOVERS);
 
 impl Stopped {
     /// The stopped service at a path.
@@ -47,6 +58,21 @@ impl Stopped {
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
+    }
+
+    /// When an existing service took over this number from a stopped service or from orphans, if it did.
+    pub fn taken_over(&self, service: u64) -> Option<Timestamp> {
+        let row = self.takeovers.get(&service)?;
+        Some(Timestamp::from_nanos(row.0.version))
+    }
+
+    pub(crate) fn record_takeover(&mut self, service: u64, version: Timestamp) {
+        let version = version.as_nanos();
+        self.takeovers.insert(service, Proto(Takeover { version }));
+    }
+
+    pub(super) fn forget_takeover(&mut self, service: u64) {
+        self.takeovers.remove(&service);
     }
 
     pub(crate) fn lookup(&self, service: u64) -> Option<(&ServiceId, &ServiceRow)> {

@@ -381,6 +381,29 @@ fn cancelling_the_deployment_that_adopts_volumes_keeps_them() {
 }
 
 #[test]
+fn cancelling_the_creation_of_an_app_trashes_only_new_volumes() {
+    for is_adopted in [true, false] {
+        let mut world = World::new();
+        world.apply(database(1));
+        let first = copies(&world);
+        world.change(Wanted::Stopped);
+        if !is_adopted {
+            world.command(ServicesCommand::DiscardStopped(path()));
+        }
+        world.first_state = TaskState::Starting;
+        world.apply(database(1));
+        let (deployment, _) = world.services().deployments().last().unwrap();
+        let how = Cancel::Revert;
+        world.command(ServicesCommand::Cancel { deployment, how });
+        let volumes = &world.services().volumes;
+        assert_eq!(volumes.stopped.get(&path()).is_some(), is_adopted);
+        assert_eq!(volumes.trash.is_idle(), is_adopted);
+        world.apply(database(1));
+        assert_eq!(copies(&world) == first, is_adopted);
+    }
+}
+
+#[test]
 fn the_instance_of_a_lost_sized_volume_waits_until_it_is_given_up() {
     for is_stopped in [false, true] {
         let mut world = World::new();
