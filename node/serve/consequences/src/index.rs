@@ -20,6 +20,8 @@ pub(crate) enum Link {
     Network(Arc<str>),
     Volume(Arc<str>),
     Export(Arc<str>),
+    /// A host directory to which a service writes.
+    Directory(Arc<str>),
     /// A service that the workload depends on.
     Dependency(ServiceId),
     /// A secret of the current version, or of one that a rollback could restore.
@@ -59,6 +61,8 @@ pub(crate) fn links(own: &Definition<'_>) -> BTreeSet<Link> {
             return all;
         }
     };
+    let directories = spec.host_directories().into_iter();
+    all.extend(directories.map(|it| Link::Directory(it.into())));
     let site = own.site().filter(|_| spec.supervision().is_exclusive);
     all.extend(site.cloned().map(Link::Lease));
     all.extend(spec.supervision().lease.map(|_| Link::MasterLease));

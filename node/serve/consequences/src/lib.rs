@@ -92,7 +92,8 @@ pub fn objections(context: &Context<'_>, change: &Change) -> Vec<Warning> {
     let change = &change.as_applied(&context.view.state);
     let (both, mut all) = (Comparison::new(context, change, predict), Vec::new());
     data::writers::compare(&both, &mut all);
-    all.retain(|it| it.severity == Severity::Refusal);
+    // That API has no `accept`.
+    all.retain(|it| it.severity == Severity::Refusal && it.consent.is_empty());
     all.extend(exposure::protected_routes::uncovered(&both));
     all
 }

@@ -4,17 +4,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::service::ServiceKind;
+use shoal_api::service::{Field, Rule, ServiceKind};
 use shoal_api::{Feature, ServiceId, ServiceSpec};
-use shoal_builtin::Services;
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::Service;
 
+use super::directories::tracked;
 use super::{Place, places};
+use crate::definition::Definition;
 use crate::index::Link;
 use crate::report::listed;
 use crate::world::{Comparison, Edit, World};
 
+const ONE_INSTANCE: &str = "keep one instance, or give each its own volume with `size`";
 const OVERRIDE: &str = "if the program supports several writers, pass --allow-second-writer \
                         (`?allow_second_writer=true` in the API)";
 
@@ -44,25 +46,69 @@ fn total(all: &Writers<'_>) -> u32 {
     all.values().map(|it| it.0).sum()
 }
 
-/// Reports a single instance that gets replicas, which share its host directory on the same agent.
-fn of_directories(both: &Comparison<'_>, edit: &Edit<'_>) -> Option<Warning> {
+/// The peak of a service, or its last one if it is suspended.
+fn last_peak(world: &World<'_>, id: &ServiceId, spec: &ServiceSpec) -> u32 {
+    let past = world.state.services.versions(id).map(|it| &*it.1.spec);
+    let peaks = past.chain([spec]).map(peak);
+    peaks.filter(|it| *it > 0).last().unwrap_or(0)
+}
+
+/// Refuses replicas of a single instance, which would share its host directory. No agent looks for databases there.
+fn replicas_in_directory(both: &Comparison<'_>, edit: &Edit<'_>) -> Option<Warning> {
     let (id, old, new) = edit.update()?;
-    let is_replicated = peak(old) == 1 && peak(new) > 1 && new.kind != ServiceKind::Everywhere;
-    let kept = &old.host_directories() & &new.host_directories();
-    let path = kept
-        .first()
-        .filter(|_| is_replicated && Services::tracks_directories(new))?;
-    let after = Writers::from([(id.clone(), (peak(new), new))]);
-    judge(
-        &both.after,
-        &Place::Host((*path).into()),
-        (1, &after),
-        Some((id, new)),
-    )
+    let kept = &old.host_directories() & &tracked(new);
+    let place = Place::Host((*kept.first()?).into());
+    let mut constraints = new.task.constraints.iter();
+    let is_spread = new.kind == ServiceKind::Everywhere
+        || constraints.any(|it| {
+            it.field == Field::Hostname && matches!(it.rule, Rule::Unique | Rule::MaxPer(1))
+        });
+    if is_spread || peak(new) < 2 || last_peak(&both.before, id, old) != 1 {
+        return None;
+    }
+    let message =
+        format!("several instances of {id} can write to {place}, which would corrupt a database");
+    let finding = Warning::new(Code::SecondWriter, message)
+        .about_service(id)
+        .with_remedy(format!("for a database, {ONE_INSTANCE}"));
+    let is_refused = Service::stored(&new.definition).is_some()
+        && both.after.state.level().supports(Feature::Rules6)
+        && !both.after.change.allows_second_writer;
+    Some(match is_refused {
+        true => finding.unless_accepted(id),
+        false => finding,
+    })
+}
+
+/// Notes a service that starts to write to the host directory of another one. `--prune` then removes that one first.
+fn joins_directory(both: &Comparison<'_>, edit: &Edit<'_>) -> Option<Warning> {
+    let own = edit.new.as_ref()?;
+    let (id, new) = own.service().filter(|it| peak(it.1) > 0)?;
+    let old = edit.old.as_ref().and_then(Definition::spec);
+    let earlier = old.map(ServiceSpec::host_directories).unwrap_or_default();
+    (&tracked(new) - &earlier).into_iter().find_map(|path| {
+        let link = Link::Directory(path.into());
+        let mut others = both.after.linked(&link);
+        others.retain(|it| {
+            it.id() != edit.id
+                && it.site() == own.site()
+                && it.spec().is_some_and(|it| peak(it) > 0)
+                && both.before.get(&it.id()).is_some()
+        });
+        let others = Vec::from_iter(others.iter().filter_map(|it| Some(it.service()?.0)));
+        others.first()?;
+        let (place, names) = (Place::Host(path.into()), listed(&others));
+        let message = format!("{id} can write to {place} together with {names}");
+        let note = Warning::note(Code::SecondWriter, message).about_service(id);
+        Some(note.about_all(Kind::Service, others))
+    })
 }
 
 pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
-    out.extend(both.edits.iter().filter_map(|it| of_directories(both, it)));
+    for edit in &both.edits {
+        out.extend(replicas_in_directory(both, edit));
+        out.extend(joins_directory(both, edit));
+    }
     let services = both
         .edits
         .iter()
@@ -82,17 +128,8 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         }
         // A suspended service counts with its last scale, so that resuming it adds no writer.
         let mut before = writers(&both.before, &place, &link);
-        for (id, (count, _)) in before
-            .iter_mut()
-            .filter(|it| it.1.0 == 0 && after.contains_key(it.0))
-        {
-            let past = both
-                .before
-                .state
-                .services
-                .versions(id)
-                .map(|(_, it)| peak(&it.spec));
-            *count = past.filter(|it| *it > 0).last().unwrap_or(0);
+        for (id, (count, spec)) in before.iter_mut().filter(|it| after.contains_key(it.0)) {
+            *count = last_peak(&both.before, id, spec);
         }
         let replicated = after
             .iter()
@@ -145,7 +182,7 @@ fn judge(
         (None, false) => format!("{} and another service", listed(&ids)),
     };
     let fix = match replicated {
-        Some(_) => "keep one instance, or give each its own volume with `size`",
+        Some(_) => ONE_INSTANCE,
         None => "make one mount read-only, or stop the other writer first",
     };
     let finding = match objection {

@@ -214,10 +214,14 @@ fn replicas_of_a_service_with_a_host_directory_are_second_writers() {
     };
     let mut cluster = Cluster::new(&["a"]);
     cluster.apply(&db(""));
-    assert_eq!(
-        cluster.plan(&db("instances = 2")),
-        ["Warning SecondWriter /db"]
-    );
+    let (mut two, refused) = (file(&db("instances = 2")), ["Refusal SecondWriter /db"]);
+    assert_eq!(cluster.of(&two), refused);
+    two.consents = crate::Consents::named(["second_writer:/db".to_owned()]);
+    assert_eq!(cluster.of(&two), ["Warning SecondWriter /db"]);
+    let spread = cluster.plan(&db("instances = 2\nconstraints = ['unique hostname']"));
+    assert!(!spread.iter().any(|it| it.contains("SecondWriter")));
+    cluster.apply(&db("instances = 0"));
+    assert_eq!(cluster.plan(&db("instances = 2")), refused);
     assert!(
         cluster
             .plan(&db("instances = 2\nstay_on_agent = false"))
@@ -225,6 +229,19 @@ fn replicas_of_a_service_with_a_host_directory_are_second_writers() {
     );
     cluster.apply(&db("instances = 2"));
     assert!(cluster.plan(&db("instances = 3")).is_empty());
+}
+
+#[test]
+fn a_service_that_joins_a_host_directory_is_noted_unless_the_other_leaves() {
+    let db = "[service.db]\ncommand = 'x'\nvolumes = [{ path = 'data', host = '/srv/db' }]\n";
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(db);
+    let mut renamed = file(&db.replace("service.db", "service.pg"));
+    let note = "Note SecondWriter /pg /db".to_owned();
+    assert!(cluster.of(&renamed).contains(&note));
+    renamed.remove([id("/db")]);
+    assert!(!cluster.of(&renamed).contains(&note));
+    assert!(cluster.plan(&format!("{db}env.A = '1'")).is_empty());
 }
 
 #[test]
