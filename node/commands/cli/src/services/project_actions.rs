@@ -114,7 +114,8 @@ pub(super) fn stop_with_volumes(
     }
     if site_rollouts::find_exact(client, read::Kind::Service, &path)?.is_some() {
         let why = format!("--volumes does not apply to {path}, which has `sites`");
-        let hint = "omit --volumes, then run `shoal volumes remove NAME`";
+        let hint =
+            format!("run `shoal stop --wait {path}`, and then `shoal volumes remove {path}`");
         return Err(Failure::new(Exit::Usage, why, hint));
     }
     let all = named_volumes::fetch(client)?;
