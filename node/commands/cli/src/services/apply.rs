@@ -47,6 +47,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
             &held,
         )?;
     }
+    let said = held.edit(|all| all.clone());
     let prunes_first = planned.conflicts_with_pruned()
         || planned
             .set
@@ -62,7 +63,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         plan::check_together(client, &definitions)?;
     }
     if prunes_first {
-        planned.set.prune(client, form, flags.change, true)?;
+        planned.set.prune(client, form, flags.change, &said, true)?;
         project
             .iter()
             .try_for_each(|_| planned.check_again(client))?;
@@ -90,7 +91,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     let prunes_last = prunes && !prunes_first;
     run.finish(form, saved, flags.change.wait || prunes_last, &preparation)?;
     match prunes_last {
-        true => planned.set.prune(client, form, flags.change, false),
+        true => planned.set.prune(client, form, flags.change, &said, false),
         false => Ok(()),
     }
 }

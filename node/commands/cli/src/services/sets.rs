@@ -208,12 +208,14 @@ impl Set {
         Ok(())
     }
 
-    /// Removes the stale objects. With `awaits_sites`, it also waits for those with `sites`.
+    /// Removes the stale objects. With `awaits_sites`, it also waits for those with `sites`. It does not repeat the findings
+    /// in `planned`.
     pub fn prune(
         &self,
         client: &Client,
         form: OutputForm,
         flags: ChangeFlags,
+        planned: &[Warning],
         awaits_sites: bool,
     ) -> Result<(), Failure> {
         let Some(set) = self.flags.set.as_deref().filter(|_| !self.stale.is_empty()) else {
@@ -226,7 +228,9 @@ impl Set {
         };
         let document = client.post(&format!("{PATH}/{}/prune", encode(set)), &to_json(&request))?;
         let (result, start): (Pruned, _) = (read(&document)?, Instant::now());
-        report(read::<Vec<Warning>>(&document["findings"]).unwrap_or_default());
+        let mut findings = read::<Vec<Warning>>(&document["findings"]).unwrap_or_default();
+        findings.retain(|own| planned.iter().all(|it| it.line() != own.line()));
+        report(findings);
         if let Some(id) = result
             .deployment
             .as_deref()
