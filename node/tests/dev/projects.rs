@@ -122,3 +122,31 @@ fn stop_with_volumes(dev: &Cluster, file: &str) {
     dev.run(&["stop", "-v", "--wait", "reader"]);
     assert_eq!(left(), json!(["/shop/kept", "/shop/shared"]));
 }
+
+#[test]
+fn a_service_that_adopts_kept_volumes_is_not_in_their_set() {
+    let dev = Cluster::with_flags(&[]);
+    let path = dev.scratch("set.toml");
+    let apply = |name: &str, flags: &[&str]| {
+        let keys = "command = 'exec sleep 1000'\nmemory = '16MiB'\nupdate.watch = '0s'\n\
+                    volumes = [{ path = 'data', size = '16MiB' }]";
+        fs::write(&path, format!("[service.{name}]\n{keys}")).unwrap();
+        let own = ["apply", "--wait", "-f", path.to_str().unwrap()];
+        let out = dev.output(&[&own[..], flags].concat());
+        assert!(out.status.success(), "{}", text(&out.stderr));
+        (text(&out.stdout), text(&out.stderr))
+    };
+    let prune = ["--set", "all", "--prune"];
+    apply("db", &prune);
+    dev.run(&["stop", "--wait", "db"]);
+    apply("db", &[]);
+    let (printed, _) = apply("other", &prune);
+    assert!(!printed.contains("pruned"), "{printed}");
+
+    apply("db", &["--set", "all"]);
+    let (printed, said) = apply("other", &prune);
+    assert!(printed.contains("/db is pruned"), "{printed}");
+    let notes = said.matches("the sized volumes of /db stay");
+    assert_eq!(notes.count(), 1, "{said}");
+    dev.end();
+}

@@ -1,7 +1,8 @@
 //! The sets of `shoal apply --set`: labels their objects, lists them, and prunes those that have left the files.
 //!
 //! A label ends with its object, so pruning never removes a later object of the same name. Lanes and definitions with
-//! `sites` store it themselves. The label of a service or a job has the object's number, which is never reused.
+//! `sites` store it themselves. The label of a service or a job has the object's number. A service that takes over kept
+//! volumes also takes over their number, so the label has the time of that takeover too.
 
 use std::sync::Arc;
 
@@ -48,6 +49,32 @@ struct Label {
     set: String,
     #[prost(uint64, tag = "2")]
     number: u64,
+    /// In nanoseconds since 1970, or 0 if the number was new.
+    #[prost(int64, tag = "3")]
+    taken_over: i64,
+}
+
+impl Label {
+    /// The label that the existing service or job with this name has in a set.
+    fn of(state: &State, name: &str, set: &str) -> Option<Label> {
+        let (number, taken_over) = match name.starts_with('/') {
+            true => {
+                let number = state.services.service(&ServiceId::new(name).ok()?)?.number;
+                (number, state.services.volumes.stopped.taken_over(number))
+            }
+            false => (state.jobs.job(&JobName::new(name).ok()?)?.number, None),
+        };
+        Some(Label {
+            set: set.to_owned(),
+            number,
+            taken_over: taken_over.map_or(0, |it| it.as_nanos()),
+        })
+    }
+
+    /// Whether it belongs to the object that has this name now.
+    fn is_current(&self, state: &State, name: &str) -> bool {
+        Label::of(state, name, &self.set).as_ref() == Some(self)
+    }
 }
 
 impl Record for Label {
@@ -64,14 +91,6 @@ fn object_named(name: &str) -> SetObject {
     SetObject {
         kind,
         name: name.to_owned(),
-    }
-}
-
-/// The ledger's number of a service or a job.
-fn number_of(state: &State, name: &str) -> Option<u64> {
-    match name.starts_with('/') {
-        true => Some(state.services.service(&ServiceId::new(name).ok()?)?.number),
-        false => Some(state.jobs.job(&JobName::new(name).ok()?)?.number),
     }
 }
 
@@ -113,7 +132,7 @@ fn members(state: &State, set: &str) -> Vec<SetMember> {
         });
     };
     for (name, label) in records.list::<Label>() {
-        if label.set == set && number_of(state, name) == Some(label.number) {
+        if label.set == set && label.is_current(state, name) {
             add(object_named(name), false);
         }
     }
@@ -197,7 +216,7 @@ fn label_steps(
     let (mut writes, mut attribution) = (Transaction::new(records), Attribution::default());
     for (name, _) in records
         .list::<Label>()
-        .filter(|it| number_of(state, it.0).is_none())
+        .filter(|it| Label::of(state, it.0, "").is_none())
     {
         writes.delete::<Label>(name);
     }
@@ -224,19 +243,13 @@ fn label_steps(
             attribution
                 .labelled
                 .extend(own.map(|it| (name.clone(), it.as_nanos())));
-            set.zip(number_of(state, name)).and_then(|(set, number)| {
+            let new = set.and_then(|set| Label::of(state, name, set));
+            new.and_then(|new| {
                 let label = records.get::<Label>(name).unwrap_or_default();
                 let old = relabel(Some(label), (name, &mut writes), |it| {
-                    Some(std::mem::replace(
-                        it,
-                        Label {
-                            set: set.clone(),
-                            number,
-                        },
-                    ))
+                    Some(std::mem::replace(it, new))
                 });
-                old.filter(|it| it.number == number && !it.set.is_empty())
-                    .map(|it| it.set)
+                old.filter(|it| it.is_current(state, name)).map(|it| it.set)
             })
         };
         result
