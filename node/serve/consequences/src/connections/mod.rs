@@ -160,7 +160,22 @@ fn affected<'a>(both: &Comparison<'a>) -> BTreeMap<Id, Definition<'a>> {
         .collect()
 }
 
-/// The services that a client still uses, and reaches only before the change.
+/// Whether two services have the same image and command.
+fn is_same_program(one: &Definition<'_>, other: &Definition<'_>) -> bool {
+    let program = |own: &Definition<'_>| {
+        let it = own.native()?;
+        Some((
+            it.image.map(|it| it.0.name),
+            it.entrypoint,
+            it.command,
+            it.args,
+        ))
+    };
+    program(one).is_some_and(|it| Some(it) == program(other))
+}
+
+/// The services that a client still uses, and reaches only before the change. A renamed service keeps the mentions of its
+/// own earlier name, which are no use of another service.
 fn lost(
     (before, after): (&Resolver<'_, '_>, &Resolver<'_, '_>),
     client: &Definition<'_>,
@@ -173,7 +188,14 @@ fn lost(
     for word in client.words() {
         let servers = before.resolve(&old, &word);
         if !servers.is_empty() && after.resolve(client, &word).is_empty() {
-            all.extend(servers);
+            let is_renamed = |id: &Id| {
+                let removed = before
+                    .world
+                    .get(id)
+                    .filter(|_| after.world.get(id).is_none());
+                removed.is_some_and(|it| it.words().contains(&word) && is_same_program(&it, client))
+            };
+            all.extend(servers.into_iter().filter(|it| !is_renamed(it)));
         }
     }
     for id in client.dependencies().into_iter().map(Id::Service) {

@@ -50,6 +50,23 @@ fn a_connection_breaks_only_if_its_client_uses_it() {
 }
 
 #[test]
+fn a_renamed_service_is_no_client_of_its_earlier_name() {
+    let mut cluster = Cluster::new(&["a"]);
+    let keys = "env.ROOT = '/srv/web'";
+    cluster.apply(&service("web", keys));
+    let mut renamed = file(&service("front", keys));
+    renamed.remove([id("/shop/web")]);
+    assert!(cluster.of(&renamed).is_empty());
+    // `--prune` removes the old service after the new one is deployed.
+    let worker = service("worker", keys).replace("'x'", "'y'");
+    cluster.apply(&(service("front", keys) + &worker));
+    assert_eq!(
+        cluster.of(&removal(&["/shop/web"])),
+        ["Warning ConnectionBroken /shop/web /shop/worker"]
+    );
+}
+
+#[test]
 fn a_site_cuts_a_service_off_from_all_neighbours_once() {
     let mut cluster = shop(&["a site:home"]);
     let moved = service("db", "site = 'home'");
