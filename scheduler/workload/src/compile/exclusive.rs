@@ -56,6 +56,8 @@ fn check_failover(root: &Key, service: &Service, spec: &ServiceSpec) {
     key.refuse_if(own.every.is_none(), "failover", "needs `snapshots.every`");
     let why = "needs named volumes; give each volume a `source` instead of a `size`";
     key.refuse_if(spec.is_resident(), "failover", why);
+    let why = "needs its volumes from the start; remove `on_write`";
+    key.refuse_if(service.awaits_write(), "failover", why);
     root.refuse_if(
         service.standby == Some(0) && service.site.is_some(),
         "standby",

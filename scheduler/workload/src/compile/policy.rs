@@ -188,7 +188,7 @@ pub(super) fn check_snapshots(key: &Key, service: &Service) {
         return;
     };
     let why = "needs a persistent or named volume; add one to `volumes`";
-    key.refuse_if(!service.is_persistent(), "", why);
+    key.refuse_if(!service.is_persistent() && !service.awaits_write(), "", why);
     key.within("keep", own.keep.unwrap_or(1), 1..=SNAPSHOTS_KEPT);
     let is_short = own
         .every

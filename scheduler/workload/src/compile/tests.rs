@@ -385,3 +385,19 @@ fn a_volume_that_waits_for_a_write_pins_nothing_until_it_exists() {
     assert!(of_service(&format!("instances = 'all'\n{lazy}")).is_err());
     assert!(of_job(&lazy).is_err());
 }
+
+#[test]
+fn snapshots_wait_for_the_first_write_unless_they_fail_over() {
+    let compiled = |on_write: bool, failover: bool| {
+        of_service(&format!(
+            "image = 'a'\nsnapshots = {{ every = '1h', failover = {failover} }}
+            volumes = [{{ path = '/conf', source = 'conf', files.a.content = 'x', on_write = {on_write} }}]"
+        ))
+    };
+    let mut spec = compiled(true, false).unwrap();
+    assert!(!spec.has_volumes());
+    spec.mount_seeds(|it| it == "/conf");
+    assert!(spec.has_volumes());
+    assert!(compiled(false, true).unwrap().has_volumes());
+    assert!(compiled(true, true).is_err());
+}

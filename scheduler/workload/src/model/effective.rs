@@ -59,6 +59,13 @@ impl Service {
         volumes.any(|volume| volume.size.is_some() || volume.source.is_some() && !volume.on_write)
     }
 
+    /// Whether any of its containers has a volume with `on_write`.
+    pub(crate) fn awaits_write(&self) -> bool {
+        let of_sidecars = self.sidecars.values().flat_map(|one| &one.volumes);
+        let mut volumes = self.volumes.iter().chain(of_sidecars);
+        volumes.any(|volume| volume.on_write)
+    }
+
     /// Whether any of its containers can write to an NFS volume.
     pub(crate) fn writes_nfs(&self) -> bool {
         let of_sidecars = self.sidecars.values().flat_map(|one| &one.volumes);

@@ -217,7 +217,7 @@ table! {
         /// Mounts only this relative path of the named volume. A missing one is created as a directory.
         pub subpath: Option<String>,
         /// Whether the named volume is created only when a task changes its `file` or `files`. Until then each task gets its
-        /// own copy, and the service can move. Only for a service without `site` and `instances = "all"`. Default: false.
+        /// own copy, and the service can move. Only for a service without `site`, `snapshots.failover` and `instances = "all"`. Default: false.
         pub on_write: bool,
         /// Whether an empty named volume stays empty, instead of getting the image's files at `path`. Default: false.
         pub no_copy: bool,
