@@ -52,6 +52,10 @@ fn a_write_is_kept_or_fails_unless_the_copy_is_scratch() {
         ),
         (
             "[./conf:/t]\n  x-shoal: {snapshots: {every: 1h}}",
+            "source: dir-conf, on_write: true",
+        ),
+        (
+            "[./conf:/t]\n  x-shoal: {snapshots: {every: 1h, failover: true}}",
             "source: dir-conf, on_write: null",
         ),
         ("[./a.conf:/t]\n  scale: 2", read_only),
@@ -70,6 +74,31 @@ fn a_write_is_kept_or_fails_unless_the_copy_is_scratch() {
             &volumes(&Context::default(), &format!("volumes: {keys}"), "a")[0],
             expected,
         );
+    }
+}
+
+#[test]
+fn a_single_instance_in_a_site_keeps_its_writes_in_a_chosen_volume() {
+    let mount = |choice: &str| {
+        let keys = format!("volumes: [./conf:/t]\nx-shoal: {{site: s, mounts: {{{choice}}}}}");
+        volumes(&Context::default(), &keys, "a")[0].take()
+    };
+    assert_has(&mount(""), "source: null, read_only: true");
+    assert_has(
+        &mount("./conf: volume"),
+        "source: dir-conf, read_only: null, on_write: null",
+    );
+}
+
+#[test]
+fn a_read_only_mount_is_no_volume_where_a_writable_one_cannot_wait() {
+    for keys in [
+        "['./keys:/t:ro']",
+        "['./conf:/t:ro', './conf/a:/a:ro']",
+        "['./conf:/t:ro']\n b: {image: i, volumes: ['./conf:/t:ro']}",
+    ] {
+        let all = volumes(&Context::default(), &format!("volumes: {keys}"), "a");
+        assert_has(&all[0], "source: null, read_only: true");
     }
 }
 

@@ -168,10 +168,11 @@ impl<'a> Layout<'a> {
         all.filter(|it| *it != path && overlap(it, path)).collect()
     }
 
-    /// Whether the volume of a path can wait for its first write: one instance has its only mount, and takes no snapshots.
+    /// Whether the volume of a path can wait for its first write: one instance has its only mount, and does not fail over.
     pub fn can_wait(&self, path: &Path) -> bool {
         let used = &self.uses[path];
-        let is_free = |name: &&str| self.is_single(name) && !self.has_native(name, "snapshots");
+        let is_free =
+            |name: &&str| self.is_single(name) && !self.has_native(name, "snapshots.failover");
         (used.mounts.len(), used.services.len(), used.choice) == (1, 1, "")
             && used.services.iter().all(is_free)
             && self.root(path) == Some(path)
