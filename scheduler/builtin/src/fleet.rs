@@ -79,6 +79,11 @@ pub trait Fleet {
         None
     }
 
+    /// What holds new volumes back after a restore, if the format level does so.
+    fn recovery(&self) -> Option<&crate::services::Recovery> {
+        None
+    }
+
     /// The region of the masters, if they have one.
     fn home_region(&self) -> Option<&str>;
 }

@@ -48,6 +48,8 @@ pub const GROUPS: usize = 100_000;
 pub const ROOT_VERSIONS: usize = 50;
 /// How long services wait for the known agents after a restore or a forced recovery. Ours.
 pub const RECOVERY_HOLD: Duration = Duration::from_secs(60);
+/// How long new volumes then wait for the agents that the backup lacks. Ours: twice an agent's longest reconnect delay.
+pub const RECOVERY_GRACE: Duration = Duration::from_secs(20);
 /// Jobs in the cluster; more are refused. Ours.
 pub const JOBS: usize = 200_000;
 /// Runs retained per job. The same number of abandoned runs is retained in addition. Ours.

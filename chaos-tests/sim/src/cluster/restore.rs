@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use shoal_api::{Incarnation, Index, NodeId, RaftId, Term};
+use shoal_builtin::services::FoundVolumes;
+use shoal_controllers::snapshots::inventory::lacks_volumes_of;
 use shoal_master::{State, incarnation};
 use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
 
 use super::master::MasterNode;
-use super::{Cluster, Event, MASTERS};
+use super::operator::{DESK, Order};
+use super::{Cluster, Event, MASTERS, Packet};
 use crate::disk::Loss;
 use crate::invariants::Fact;
 use crate::log::LogImage;
@@ -20,6 +23,19 @@ const OUTAGE: Duration = Duration::from_secs(6);
 pub(super) type Backup = (Index, State);
 
 impl Cluster {
+    /// Sends the reports that new volumes wait for after a restore. They list no volumes.
+    pub(super) fn report_volumes(&mut self) {
+        let state = &self.newest.1;
+        let agents = state.offers.agents().map(|(agent, _)| agent);
+        let due = agents.filter(|it| state.has_session(*it) && lacks_volumes_of(state, *it));
+        for agent in Vec::from_iter(due) {
+            let order = Order::Services(FoundVolumes::command(agent, Vec::new()));
+            if let Some(leader) = self.leader() {
+                self.send_datagram(DESK, leader, Packet::Order(order));
+            }
+        }
+    }
+
     /// Destroys all masters and replaces them with new ones that start from the backup.
     ///
     /// `shoal restore` creates one voter, which the operator then adds others to. Here all three start as voters.

@@ -302,6 +302,7 @@ impl Cluster {
 
     /// Performs the next operation.
     pub(super) fn operate_services(&mut self) {
+        self.report_volumes();
         let Some(workload) = &mut self.workload else {
             return;
         };

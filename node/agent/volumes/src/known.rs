@@ -66,6 +66,11 @@ impl KnownVolumes {
         file.sync_all()
     }
 
+    /// Whether a volume has an intact description.
+    pub fn is_described<T: Message + Default>(&self, volume: &Path) -> bool {
+        fs::read(self.marker(volume)).is_ok_and(|it| !it.is_empty() && T::decode(&it[..]).is_ok())
+    }
+
     /// The descriptions that are intact.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use std::io;
 
 use shoal_agent_shell::runtime::AgentHandle;
 use shoal_agent_shell::runtime::trash::{InventoryStamp, VolumeTrash};
-use shoal_api::HostPort;
+use shoal_api::{HostPort, Resources};
 use shoal_auth::purpose::Purpose;
 use shoal_client::copy::Snapshot;
 use shoal_client::trash::{Entry, Reason};
@@ -34,10 +34,14 @@ pub async fn run(me: Identity, addresses: watch::Receiver<Vec<HostPort>>, window
         me,
         addresses,
         trash: window.trash.clone(),
+        resources: window.info.resources.clone(),
         pace: Pace::default(),
     };
-    // Most agents of a large cluster never have anything to report.
-    while window.info.site().is_none() && reporter.trash.inventory.stamp() == reporter.pace.stamp {
+    // Most agents of a large cluster never have anything to report. After a restore, new volumes wait for all.
+    while window.info.site().is_none()
+        && !status.borrow().was_restored
+        && reporter.trash.inventory.stamp() == reporter.pace.stamp
+    {
         sleep_until(next_tick(INVENTORY_TICK)).await;
     }
     loop {
@@ -62,6 +66,8 @@ struct Reporter {
     me: Identity,
     addresses: watch::Receiver<Vec<HostPort>>,
     trash: VolumeTrash,
+    /// They name the disks.
+    resources: Resources,
     pace: Pace,
 }
 
@@ -139,8 +145,8 @@ impl Reporter {
             };
             let mut difference = current.since(&sent);
             if prompt.wants_volumes {
-                let trash = self.trash.clone();
-                difference.volumes = spawn_blocking(move || trash.volumes()).await??;
+                let (trash, resources) = (self.trash.clone(), self.resources.clone());
+                difference.volumes = spawn_blocking(move || trash.volumes(&resources)).await??;
                 difference.volumes.truncate(INVENTORY_VOLUMES);
             }
             connection.send(&difference).await?;

@@ -57,6 +57,12 @@ pub enum VolumeState {
     Absent,
     /// It is new, and the cluster has reached its limit.
     OverLimit,
+    /// It is new, and the agents that joined after the restored backup have time to reconnect.
+    Reconnecting,
+    /// It is new, and the agent with this name has not reported its volumes since a restore.
+    Unreported(Arc<str>),
+    /// It is new, and the agent with this name has data under this id that a restored ledger could not record.
+    Unidentified(Arc<str>, Arc<str>),
 }
 
 /// One reason, in the order in which reasons are shown.
@@ -94,7 +100,7 @@ pub enum Obstacle {
     NoDisk,
     /// The instance's volumes are on another agent.
     VolumesElsewhere,
-    /// The agent cannot mount the named volume with this name.
+    /// The agent cannot mount the named volume with this name, or cannot create the sized one at this path.
     NamedVolume(Arc<str>, VolumeState),
     /// The service stays with its host directories, which are on another agent.
     HostDirectory,

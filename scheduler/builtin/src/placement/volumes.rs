@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use shoal_api::AgentId;
 
+use super::spread::Spread;
 use super::{Needs, Obstacle, VolumeState};
 use crate::fleet::Fleet;
 
@@ -20,7 +21,14 @@ impl VolumeAffinity {
                 None if table.is_full() => Err(VolumeState::OverLimit),
                 Some(own) if own.is_locked => Err(VolumeState::Locked),
                 Some(own) if fleet.agent(own.agent).is_none() => Err(VolumeState::Absent),
-                own => Ok(own.map(|own| own.agent)),
+                Some(own) => Ok(Some(own.agent)),
+                None => {
+                    let doubt = fleet.recovery().and_then(|it| {
+                        let spread = Spread::new(needs.constraints).in_fleet(fleet);
+                        it.doubt(&mount.name, &spread, fleet)
+                    });
+                    doubt.map_or(Ok(None), Err)
+                }
             };
             Some((mount.name.clone(), agent))
         });

@@ -306,7 +306,10 @@ impl Services {
             match due {
                 Due::Service(number) => self.reconcile(number, now, out),
                 Due::Deployment(number) => self.deployments.unlist(number),
-                Due::Hold => self.release_hold(now, out),
+                Due::Hold => {
+                    self.recovery.end_grace(now.time);
+                    self.release_hold(now, out);
+                }
                 Due::Home(home) => self.volumes.wipe_home(home, out),
             }
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, FrameworkId, Incarnation, InstanceId, Reason, StreamId, TaskKey, TaskState,
+    AgentId, Feature, FrameworkId, Incarnation, InstanceId, Reason, StreamId, TaskKey, TaskState,
 };
 use shoal_builtin::Services;
 use shoal_builtin::services::{Claim, Fate, FoundVolumes, Orphan, Seen, Trigger};
@@ -118,22 +118,44 @@ impl Applier<'_> {
 
     /// Records the idle volumes that were created after the backup. A sized one needs room on its agent's disk.
     pub(crate) fn adopt_found_volumes(&mut self, found: &FoundVolumes) {
-        let agent = found.agent();
+        let (agent, mut strays) = (found.agent(), Vec::new());
         for volume in found.volumes() {
-            let missing =
-                (self.state.services).missing_resources(agent, volume, &self.state.fleet());
+            let services = &self.state.services;
+            strays.extend(services.stray_id(volume).map(str::to_owned));
+            let Some(missing) = services.missing_resources(agent, volume, &self.state.fleet())
+            else {
+                continue;
+            };
             let (offers, effects) = (&mut self.state.offers, &mut self.applied.effects);
-            if missing.is_some_and(|it| it.is_empty() || offers.reinstate(agent, it, effects)) {
+            if missing.is_empty() || offers.reinstate(agent, missing, effects) {
                 self.state.services.adopt_volume(agent, volume);
+            } else {
+                strays.extend(volume.sized_id());
             }
         }
-        self.mount_bound_seeds();
+        if self.state.offers.agent(agent).is_some() {
+            self.state.services.recovery.receive_report(agent, strays);
+        }
+        self.release_new_volumes();
+    }
+
+    /// Lets the workloads try again whose new volumes have waited since a restore.
+    pub(crate) fn release_new_volumes(&mut self) {
+        self.link_volumes();
         self.revive_volume_users();
+        self.sync_run_demand(0);
     }
 
     /// Stops waiting for an agent if it has been removed.
     pub(crate) fn forget_removed(&mut self, agent: AgentId) {
-        if self.state.services.hold().is_some() && self.state.offers.agent(agent).is_none() {
+        if self.state.offers.agent(agent).is_some() {
+            return;
+        }
+        if self.header.level().supports(Feature::Rules6) {
+            if self.state.services.recovery.forget_report(agent) {
+                self.release_new_volumes();
+            }
+        } else if self.state.services.hold().is_some() {
             self.state.services.recovery.stop_awaiting(agent);
         }
     }
@@ -148,6 +170,9 @@ impl Applier<'_> {
             return Vec::new();
         };
         let (host, snapshot) = (Arc::clone(&row.info.http.host), self.state.clone());
+        if self.header.level().supports(Feature::Rules6) && agent.origin != self.state.origin() {
+            self.state.services.recovery.expect_report(agent);
+        }
         let is_first = self.state.services.recovery.stop_awaiting(agent);
         self.adopt_volumes(agent);
         self.mount_bound_seeds();

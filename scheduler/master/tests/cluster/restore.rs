@@ -6,7 +6,9 @@ use shoal_api::reservation::KeptVolume;
 use shoal_api::service::{ServiceHealth, ServiceKind, ServicePort, ServiceProbe};
 use shoal_api::session::TaskReport;
 use shoal_api::task::Assignment;
-use shoal_builtin::services::{INDEX_VARIABLE, Others, Placed, Scale, ServiceChange, Wanted};
+use shoal_builtin::services::{
+    FoundVolumes, INDEX_VARIABLE, Others, Placed, Scale, ServiceChange, Wanted,
+};
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_master::{State, incarnation};
 use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
@@ -294,6 +296,11 @@ impl World {
         self.restore(backup);
         self.connect(0);
         self.connect(1);
+        for agent in self.agents.each_ref().map(|it| it.id.unwrap()) {
+            // Below level 6 the leader refuses the report.
+            let report = Request::ChangeServices(FoundVolumes::command(agent, Vec::new()));
+            self.cluster.ask(self.cluster.leader(), report);
+        }
         self.pass(5);
     }
 }

@@ -313,6 +313,11 @@ impl Agent {
         self.store.snapshot()
     }
 
+    /// Whether its cluster was ever restored or recovered by force.
+    pub fn was_restored(&self) -> bool {
+        self.store.fence.incarnation.0 > 1
+    }
+
     /// The wall-clock time of this step.
     pub(crate) fn timestamp(&self) -> Timestamp {
         self.clock.own(self.io.now)

@@ -133,6 +133,8 @@ pub struct Status {
     pub agent: Option<AgentId>,
     /// Whether it has a session with a master.
     pub connected: bool,
+    /// Whether its cluster was ever restored or recovered by force.
+    pub was_restored: bool,
     /// Whether it is connected to its keeper.
     pub keeper: bool,
     /// Whether it can write to its disk.

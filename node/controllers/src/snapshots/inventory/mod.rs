@@ -38,9 +38,6 @@ pub struct InventoryRecord {
     /// As last reported.
     #[prost(message, required, tag = "3")]
     pub notices: Notices,
-    /// The last restored incarnation of the cluster in which the agent has reported its volumes. From level 6.
-    #[prost(uint64, tag = "10")]
-    incarnation: u64,
 }
 
 impl Record for InventoryRecord {
@@ -72,19 +69,22 @@ pub fn is_reported_by(state: &State, agent: AgentId) -> bool {
         && row.is_some_and(|it| it.info.supports(Feature::VolumeGenerations))
 }
 
-/// Whether an agent from before a restore has yet to report its volumes.
+/// Whether an agent from before a restore may have volumes that the ledger lacks.
 pub fn lacks_volumes_of(state: &State, agent: AgentId) -> bool {
     state.level().supports(Feature::Rules6)
         && state.services.recovery.was_restored()
         && agent.origin != state.origin()
-        && InventoryRecord::of(state, agent).incarnation != state.incarnation().0
+        && !state.services.recovery.knows_volumes_of(agent)
 }
 
-/// The command that records those of an agent's volumes which a restored ledger lacks, if there are any.
+/// The command that records an agent's report in a restored ledger. An agent of an earlier release lists no volumes.
 pub fn adoption(state: &State, agent: AgentId, mut volumes: Vec<FoundVolume>) -> Option<Request> {
     let (services, fleet) = (&state.services, state.fleet());
-    volumes.retain(|it| services.missing_resources(agent, it, &fleet).is_some());
-    (lacks_volumes_of(state, agent) && !volumes.is_empty())
+    volumes.retain(|it| {
+        services.stray_id(it).is_some() || services.missing_resources(agent, it, &fleet).is_some()
+    });
+    let row = state.offers.agent(agent);
+    (lacks_volumes_of(state, agent) && row.is_some_and(|it| it.info.supports(Feature::Rules6)))
         .then(|| Request::ChangeServices(FoundVolumes::command(agent, volumes)))
 }
 
@@ -168,9 +168,6 @@ pub fn reconcile(state: &State, agent: AgentId, inventory: &Inventory, basis: u6
     prune(state, &all, &mut writes);
     let mut next = stored.clone();
     next.notices = inventory.notices.clone().unwrap_or_default();
-    if lacks_volumes_of(state, agent) {
-        next.incarnation = state.incarnation().0;
-    }
     next.deleted
         .retain(|id| inventory.snapshots.contains_key(id));
     result.prompt.delete.clone_from(&next.deleted);

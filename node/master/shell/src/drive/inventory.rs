@@ -80,22 +80,21 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
                 last = commit(master, node, &inventory, basis).await?.0;
             }
         };
-        adopt(master, node, std::mem::take(&mut difference.volumes)).await?;
+        if last.prompt.wants_volumes {
+            adopt(master, node, std::mem::take(&mut difference.volumes)).await?;
+        }
         inventory.apply(difference)?;
         (last, basis) = commit(master, node, &inventory, basis).await?;
         counter(&catalogue::VOLUME_COPIES, &["inventory", "ok"]).increment(1);
     }
 }
 
-/// Records the volumes that a restored ledger lacks.
+/// Records the report of an agent, and the volumes that a restored ledger lacks.
 async fn adopt(
     master: &Mailbox,
     node: NodeId,
     mut volumes: Vec<FoundVolume>,
 ) -> Result<(), Failure> {
-    if volumes.is_empty() {
-        return Ok(());
-    }
     volumes.truncate(INVENTORY_VOLUMES);
     let state = read(master).await?;
     let agent = state.offers.agent_of(node);

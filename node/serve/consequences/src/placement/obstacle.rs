@@ -98,8 +98,8 @@ pub fn describe(
     }
 }
 
-fn volume_state(state: &VolumeState) -> &'static str {
-    match state {
+fn volume_state(state: &VolumeState) -> String {
+    let text = match state {
         VolumeState::Elsewhere => "is on another agent; see `shoal volumes`",
         VolumeState::Locked => "is being moved or restored",
         VolumeState::Absent => {
@@ -109,7 +109,19 @@ fn volume_state(state: &VolumeState) -> &'static str {
         VolumeState::OverLimit => {
             "would exceed the limit of named volumes; run `shoal volumes remove`"
         }
-    }
+        VolumeState::Reconnecting => {
+            "is not created yet, because agents that joined after the restored backup may have it, and are reconnecting"
+        }
+        VolumeState::Unreported(agent) => &format!(
+            "may be on agent {agent}, which has not reported its volumes since the restore; start or upgrade that \
+             agent, exclude it with a constraint, or run `shoal gone {agent}`"
+        ),
+        VolumeState::Unidentified(agent, id) => &format!(
+            "may be the directory {id} under `volumes` on agent {agent}, which the restored cluster cannot adopt; \
+             move it away, restart that agent, and run `shoal volumes import` if you need its data"
+        ),
+    };
+    text.to_owned()
 }
 
 fn with_unit(resource: &str, amount: Amount) -> String {

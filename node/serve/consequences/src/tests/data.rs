@@ -289,7 +289,7 @@ fn neither_a_restart_nor_a_rollback_erases_the_volume_of_an_image() {
 }
 
 #[test]
-fn no_volume_is_created_while_an_agent_is_absent_since_a_restore() {
+fn no_service_with_sized_volumes_is_created_while_an_agent_is_absent_since_a_restore() {
     use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
     let mut cluster = Cluster::new(&["a", "b"]);
     let (raft, term, last) = (RaftId(9), Term(9), cluster.master.applied());
@@ -316,17 +316,24 @@ fn no_volume_is_created_while_an_agent_is_absent_since_a_restore() {
     cluster.master = harness::master(raft.0, cluster.now, disk);
     cluster.agents.clear();
     cluster.run(5);
-    let mut is_refused = |keys: &str| {
+    let is_refused = |cluster: &mut Cluster, keys: &str| {
         let all = cluster.plan(&format!("[service.db]\ncommand = 'x'\n{keys}"));
         all.contains(&"Refusal VolumeReplaced /db".to_owned())
     };
-    assert!(!is_refused(""));
-    for volume in ["source = 'data'", "size = '8MiB'"] {
-        let keys = format!("volumes = [{{ path = 'data', {volume} }}]\n");
-        assert!(is_refused(&keys), "{volume}");
-        assert!(!is_refused(&format!("{keys}instances = 0")));
-        assert!(!is_refused(&format!(
-            "{keys}constraints = ['hostname == c']"
-        )));
+    let sized = "volumes = [{ path = 'data', size = '8MiB' }]\n";
+    let elsewhere = format!("{sized}constraints = ['hostname == c']");
+    assert!(
+        is_refused(&mut cluster, &elsewhere),
+        "c may have joined later"
+    );
+    while cluster.master.state().services.recovery.is_in_grace() {
+        cluster.run(5);
+    }
+    assert!(is_refused(&mut cluster, sized));
+    assert!(is_refused(&mut cluster, &format!("{sized}instances = 0")));
+    // The user of a named volume waits instead.
+    let named = "volumes = [{ path = 'data', source = 'data' }]";
+    for keys in ["", named, elsewhere.as_str()] {
+        assert!(!is_refused(&mut cluster, keys), "{keys}");
     }
 }

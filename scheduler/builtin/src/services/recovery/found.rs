@@ -5,6 +5,7 @@
 use shoal_api::trash::VolumeKey;
 use shoal_api::{AgentId, InstanceId, Resource, Resources, ServiceId, TaskSpec, Terms, named};
 
+use super::reports::home_in;
 use crate::Fleet;
 use crate::services::row::AgentRef;
 use crate::services::volumes::reservations::held_by;
@@ -29,6 +30,9 @@ pub struct FoundVolume {
     /// The user of the task that had the named volume.
     #[prost(string, tag = "6")]
     user: String,
+    /// The id of a volume that no task has described. The other fields are then empty.
+    #[prost(string, tag = "7")]
+    undescribed: String,
 }
 
 /// The report of one agent.
@@ -41,6 +45,20 @@ pub struct FoundVolumes {
 }
 
 impl FoundVolume {
+    /// A volume with data of which its agent knows only the id.
+    pub fn undescribed(id: String) -> FoundVolume {
+        FoundVolume {
+            undescribed: id,
+            ..FoundVolume::default()
+        }
+    }
+
+    /// The id of a sized volume.
+    pub fn sized_id(&self) -> Option<String> {
+        let resource: Resource = postcard::from_bytes(&self.resource).ok()?;
+        Some(resource.terms.as_deref()?.volume()?.id.to_string())
+    }
+
     /// The named volumes of a task, and the sized volumes of its instance among `held`. Each comes with its terms.
     pub fn of_task(task: &TaskSpec, held: &Resources) -> Vec<(Terms, FoundVolume)> {
         // A provisional copy is no volume until its agent reports a write.
@@ -87,7 +105,7 @@ impl FoundVolume {
 }
 
 impl FoundVolumes {
-    /// The command that records those of an agent's volumes which the ledger lacks.
+    /// The command that records an agent's report, and those of its volumes which the ledger lacks.
     pub fn command(agent: AgentId, volumes: Vec<FoundVolume>) -> ServicesCommand {
         let agent = agent.into();
         ServicesCommand::AdoptVolumes(shoal_ledger::Proto(FoundVolumes { agent, volumes }))
@@ -105,6 +123,22 @@ impl FoundVolumes {
 }
 
 impl Services {
+    /// The id of an undescribed volume, if the ledger lacks it.
+    pub fn stray_id<'a>(&self, found: &'a FoundVolume) -> Option<&'a str> {
+        let id = found.undescribed.as_str();
+        let is_known = id.is_empty()
+            || match home_in(id) {
+                Some(home) => {
+                    self.volumes.home(home).is_some() || !self.recovery.predates_restore(home)
+                }
+                None => {
+                    let name = format!("/{}", id.replace('+', "/"));
+                    self.volumes.named.get(&name).is_some()
+                }
+            };
+        (!is_known).then_some(id)
+    }
+
     /// The resources that an agent must regain for a volume, if the ledger lacks it. A named volume has none.
     pub fn missing_resources(
         &self,
@@ -118,7 +152,8 @@ impl Services {
             key.is_none_or(|it| volumes.trash.pending_for(agent, it).is_some())
         };
         if found.resource.is_empty() {
-            let is_missing = volumes.named.get(&found.name).is_none()
+            let is_missing = found.undescribed.is_empty()
+                && volumes.named.get(&found.name).is_none()
                 && !volumes.named.is_full()
                 && !is_removed(&named::terms(&found.name, found.created));
             return is_missing.then(Resources::new);

@@ -2,19 +2,21 @@
 //!
 //! The ledger is then older than the cluster: instances that it lists may be gone, and others may run in their place.
 //! So services start and stop no instance until every known agent has reported, or until [`RECOVERY_HOLD`] has passed.
-//! `orphans` handles the tasks that the agents report, and `found` their volumes.
+//! `orphans` handles the tasks that the agents report, and `found` their volumes. New volumes wait for longer: see `reports`.
 
 pub(super) mod found;
 pub(super) mod orphans;
+mod reports;
 pub(super) mod unknown;
 
-use shoal_api::{AgentId, Bug, InstanceId, Instant};
+use shoal_api::{AgentId, Bug, Feature, InstanceId, Instant};
 use shoal_ledger::{Proto, Table};
 
 use super::compat::level1;
 use super::snapshot::tables;
 use super::{ActionKind, Consequence, Context, Due, Mark, Moment, Services, section};
-use crate::limits::RECOVERY_HOLD;
+use crate::limits::{RECOVERY_GRACE, RECOVERY_HOLD};
+use reports::ReportRow;
 use unknown::UnknownService;
 
 /// The state of a hold.
@@ -34,6 +36,12 @@ struct RecoveryRow {
     /// The end of the hold in nanoseconds of ledger time. Absent once the hold is over.
     #[prost(uint64, optional, tag = "2")]
     hold_until: Option<u64>,
+    /// The same for the time in which agents that the backup lacks can reconnect. From level 6.
+    #[prost(uint64, optional, tag = "3")]
+    grace_until: Option<u64>,
+    /// Whether the restored ledger was at level 6, so that every earlier agent reports its volumes.
+    #[prost(bool, tag = "4")]
+    expects_reports: bool,
 }
 
 /// The tables of recovery. They are empty until the first restore.
@@ -44,6 +52,8 @@ pub struct Recovery {
     awaited: Table<AgentId, Mark>,
     /// By service number.
     unknown: Table<u64, Proto<UnknownService>>,
+    /// The agents from before the restore that have reconnected. From level 6.
+    reports: Table<AgentId, Proto<ReportRow>>,
 }
 
 impl Default for Recovery {
@@ -52,11 +62,12 @@ impl Default for Recovery {
             row: Table::new(section(26)),
             awaited: Table::new(section(27)),
             unknown: Table::new(section(28)),
+            reports: Table::new(section(118)),
         }
     }
 }
 
-tables!(Recovery: row = 26, awaited = 27, unknown = 28);
+tables!(Recovery: row = 26, awaited = 27, unknown = 28, reports = 118);
 
 impl Recovery {
     /// Whether the number of a service or an instance dates from before the last restore.
@@ -112,6 +123,7 @@ impl Services {
             self.stop(id, &mut Vec::new());
         }
         self.recovery.awaited = Table::new(section(27));
+        self.recovery.reports = Table::new(section(118));
         for agent in agents {
             self.recovery.awaited.insert(agent, Mark);
         }
@@ -119,9 +131,16 @@ impl Services {
             true => now.time,
             false => now.time + RECOVERY_HOLD,
         };
+        let expects_reports = now.level.supports(Feature::Rules6);
+        let grace = expects_reports.then_some(now.time + RECOVERY_GRACE);
+        if let Some(end) = grace {
+            self.timers.set(end, Due::Hold);
+        }
         let row = RecoveryRow {
             last_number,
             hold_until: Some(until.as_nanos()),
+            grace_until: grace.map(Instant::as_nanos),
+            expects_reports,
         };
         self.recovery.row.insert((), Proto(row));
         self.timers.set(until, Due::Hold);

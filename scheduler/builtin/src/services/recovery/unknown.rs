@@ -51,7 +51,10 @@ impl Recovery {
     }
 
     /// The unknown services at a path, oldest first.
-    fn unknown_at(&self, path: &ServiceId) -> impl Iterator<Item = (u64, &UnknownService)> {
+    pub(super) fn unknown_at(
+        &self,
+        path: &ServiceId,
+    ) -> impl Iterator<Item = (u64, &UnknownService)> {
         let all = self.unknown.iter();
         let all = all.map(|(number, row)| (*number, &row.0));
         all.filter(move |(_, row)| !row.is_removed && row.path == path.as_str())

@@ -146,8 +146,12 @@ impl Services {
         let pending = all.find(|(_, one)| one.is_pending());
         let next = pending.map_or(ANY_INSTANCE, |(id, _)| id);
         let homes = stateful::pending_homes(self, row, next, now.fleet);
+        let held_back = self.home_obstacle(row.number, &row.goal.spec, now.fleet);
         move |target| {
             if homes.is_empty() {
+                if let Some(obstacle) = held_back(target.agent) {
+                    return vec![(obstacle, Amount(0))];
+                }
                 let instance = pinned.get(&target.agent).copied().unwrap_or(next);
                 return filter.check(instance, target).err().unwrap_or_default();
             }

@@ -31,6 +31,7 @@ pub(crate) fn place(
     let offered = BTreeMap::from_iter(offered(&homes, open, definition.spec));
     let mut by_index = homes_by_index(services, homes, &offered);
     let occupied = services.indexes_with_volumes(row.number, now.fleet);
+    let held_back = services.home_obstacle(row.number, definition.spec, now.fleet);
     let (mut returning, mut new, mut placed) = (Vec::new(), Vec::new(), 0);
     for (instance, definition) in services.pending(row, definition) {
         let service = (id, definition, instance);
@@ -66,12 +67,13 @@ pub(crate) fn place(
                 let agent = open[*at].target.agent;
                 rules.volumes.obstacle(agent).is_none()
                     && search.take_subnet(&mut rules, agent)
-                    && return_home(service, home, &mut open[*at], fixed).is_some()
+                    && return_home(service, home, &mut open[*at], fixed, now.fleet).is_some()
             }),
             None => {
                 services.prefer((service.2, service.1), &mut rules, open, &[], now);
-                let found =
-                    search.find(open, &mut rules, service.2, |_, it| it.placement.is_empty());
+                let found = search.find(open, &mut rules, service.2, |_, it| {
+                    it.placement.is_empty() && held_back(it.target.agent).is_none()
+                });
                 found.is_some_and(|(at, _)| {
                     let info = create_home(service, &mut open[at], fixed);
                     info.map(|it| rules.add(open[at].target.agent, it))
@@ -170,6 +172,7 @@ fn return_home<'a>(
     home: InstanceId,
     open: &mut Open<'a>,
     fixed: &FixedPorts<'_>,
+    fleet: &dyn Fleet,
 ) -> Option<&'a AgentInfo> {
     let info = open.target.info;
     if !supports_level(info, definition.spec.task_level())
@@ -180,6 +183,12 @@ fn return_home<'a>(
     let (spec, total) = (definition.spec, &open.target.info.resources);
     let (ports, taken) = choose_ports(&open.target.free, spec, instance, Some(fixed))?;
     let resize = Resize::of(home, spec, total, &open.target.free)?;
+    // The home may have got this volume after the backup.
+    if (resize.changes.iter()).any(|it| matches!(it, Change::Create(_)))
+        && (fleet.recovery()).is_some_and(|it| it.awaits_report(open.target.agent))
+    {
+        return None;
+    }
     let needed = with_ports(&in_use(&kept(total, home), spec), &taken)?;
     let mut needed = host_ports::draw(needed, total)?;
     needed.add(&resize.growth).ok()?;

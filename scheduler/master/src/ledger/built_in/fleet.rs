@@ -10,7 +10,7 @@ use shoal_api::{
     host_ports,
 };
 use shoal_builtin::placement::Subnets;
-use shoal_builtin::services::{Consequence, Context, Moment, NamedVolumes};
+use shoal_builtin::services::{Consequence, Context, Moment, NamedVolumes, Recovery};
 use shoal_builtin::{Fleet, Services};
 use shoal_ledger::records::Records;
 use shoal_offers::{Offers, OffersCommand};
@@ -29,6 +29,7 @@ pub struct Agents<'a> {
     offers: &'a Offers,
     records: &'a Records,
     volumes: &'a NamedVolumes,
+    recovery: &'a Recovery,
     home_region: Option<&'a str>,
     level: FormatLevel,
 }
@@ -138,6 +139,10 @@ impl Fleet for Agents<'_> {
         Some(self.volumes)
     }
 
+    fn recovery(&self) -> Option<&Recovery> {
+        Some(self.recovery).filter(|it| it.was_restored() && self.level.supports(Feature::Rules6))
+    }
+
     fn home_region(&self) -> Option<&str> {
         self.home_region
     }
@@ -150,6 +155,7 @@ impl State {
             offers: &self.offers,
             records: &self.records,
             volumes: &self.services.volumes.named,
+            recovery: &self.services.recovery,
             home_region: self.charter.region(),
             level: self.level(),
         }
@@ -164,8 +170,10 @@ impl Applier<'_> {
     ) -> R {
         let (now, mut consequences) = (self.moment(), Vec::new());
         let volumes = &self.state.services.volumes.named.clone();
+        let recovery = &self.state.services.recovery.clone();
         let fleet = Agents {
             volumes,
+            recovery,
             offers: &self.state.offers,
             records: &self.state.records,
             home_region: self.state.charter.region(),
@@ -197,8 +205,10 @@ impl Applier<'_> {
     pub(crate) fn run_gate_jobs(&mut self) -> bool {
         let (now, mut consequences) = (self.moment(), Vec::new());
         let volumes = &self.state.services.volumes.named.clone();
+        let recovery = &self.state.services.recovery.clone();
         let fleet = Agents {
             volumes,
+            recovery,
             offers: &self.state.offers,
             records: &self.state.records,
             home_region: self.state.charter.region(),

@@ -162,7 +162,11 @@ impl Applier<'_> {
         if level1::counts_instances(self.header.level()) && may_add_system_service(&command) {
             return self.apply_and_resize(command);
         }
+        let was_in_grace = self.state.services.recovery.is_in_grace();
         let outcome = self.change_services(|services, now, out| services.apply(now, command, out));
+        if was_in_grace && !self.state.services.recovery.is_in_grace() {
+            self.release_new_volumes();
+        }
         Outcome::Deployed(outcome)
     }
 

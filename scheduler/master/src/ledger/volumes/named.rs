@@ -7,8 +7,9 @@ use shoal_api::call::{AgentName, Launch};
 use shoal_api::job::JobName;
 use shoal_api::named::{NamedMount, mounts, mounts_mut};
 use shoal_api::operation::Step;
-use shoal_api::service::Deployed;
+use shoal_api::service::{Constraint, Deployed};
 use shoal_api::{AgentId, ServiceId, ServiceRefusal, TaskKey};
+use shoal_builtin::Services;
 use shoal_builtin::jobs::JobsCommand;
 use shoal_builtin::services::transfers::Subject;
 use shoal_builtin::services::{ServiceChange, ServicesCommand};
@@ -33,6 +34,7 @@ struct Link<'a> {
     /// The agent of its sized volumes.
     home: Option<AgentId>,
     users: Vec<&'a str>,
+    constraints: &'a [Constraint],
 }
 
 fn names<'a>(mounts: impl IntoIterator<Item = &'a NamedMount>) -> BTreeSet<&'a str> {
@@ -149,11 +151,13 @@ impl State {
                 .homes_of(row.number)
                 .find_map(|(_, it)| (!it.doomed).then_some(it.agent)),
             users: row.spec.users().map(Option::unwrap_or_default).collect(),
+            constraints: &row.spec.task.constraints,
         });
         let jobs = self.jobs.jobs().map(|(_, row)| Link {
             names: names(mounts(self.jobs.demands_of(row.number))),
             home: None,
             users: vec![row.spec.task.user.as_deref().unwrap_or_default()],
+            constraints: &row.spec.task.constraints,
         });
         services
             .chain(jobs)
@@ -245,7 +249,9 @@ impl Applier<'_> {
                     return true;
                 };
                 for name in &link.names {
-                    has_new |= !named.is_full()
+                    has_new |= named.get(name).is_none()
+                        && !named.is_full()
+                        && !Services::holds_back(name, link.constraints, &self.state.fleet())
                         && named.bind(name, agent, self.volume_number(), &link.users);
                 }
                 false

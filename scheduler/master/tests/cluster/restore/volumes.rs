@@ -14,6 +14,8 @@ use shoal_offers::AgentOrder;
 
 use super::*;
 
+const GRACE: u32 = shoal_builtin::limits::RECOVERY_GRACE.as_secs() as u32;
+
 pub(super) fn sharing(names: &[&str], config: u64) -> ServiceSpec {
     let mounts = names.iter().map(|name| NamedMount {
         name: (*name).into(),
@@ -134,6 +136,7 @@ fn a_named_volume_outlives_updates_its_service_and_a_restore() {
     assert_refused(&mut world, update, "shoal volumes move");
     assert_refused(&mut world, remove(), "used by service /web");
     world.restore_and_converge(backup);
+    world.pass(GRACE);
     assert_refused(&mut world, remove(), "used by task");
     for config in [4, 5] {
         world.apply(sharing(&["/x"], config));
@@ -352,6 +355,7 @@ fn a_stopped_service_keeps_its_sized_volumes_until_they_are_discarded() {
         assert_refused(&mut world, create, "`shoal volumes remove /web`");
     }
     world.restore_and_converge(world.backup());
+    world.pass(GRACE);
     world.apply(with(1));
     assert_eq!(
         (copies(&world), reserved_cpus(&world)),
@@ -447,6 +451,7 @@ fn a_restored_ledger_learns_idle_volumes_from_their_agent() {
             let report = FoundVolumes::command(agent, found.into_iter().map(|it| it.1).collect());
             world.apply(suspended);
             world.restore_and_converge(backup);
+            world.pass(GRACE);
             for _ in 0..2 * usize::from(is_reported) {
                 world.command(report.clone());
             }
@@ -454,6 +459,107 @@ fn a_restored_ledger_learns_idle_volumes_from_their_agent() {
             assert_eq!(copies(&world).len(), 1);
             assert_eq!(copies(&world) == first, is_reported);
         }
+    }
+}
+
+fn back_up_suspended(world: &mut World, spec: &ServiceSpec) -> (Index, State) {
+    world.apply(ServiceSpec {
+        instances: 0,
+        ..spec.clone()
+    });
+    world.backup()
+}
+
+/// Suspends a running service. Returns the position of its agent, and what that agent reports.
+fn leave_idle_volume(world: &mut World, spec: &ServiceSpec) -> (usize, Vec<FoundVolume>) {
+    let at = copies(world).first().unwrap().0;
+    let task = &world.agents[at].tasks.values().next().unwrap().0.spec;
+    let found = FoundVolume::of_task(task, &task.resources);
+    world.apply(ServiceSpec {
+        instances: 0,
+        ..spec.clone()
+    });
+    (at, found.into_iter().map(|it| it.1).collect())
+}
+
+fn report_volumes(world: &mut World, at: usize, volumes: Vec<FoundVolume>) {
+    world.command(FoundVolumes::command(world.agents[at].id.unwrap(), volumes));
+}
+
+#[test]
+fn a_new_volume_waits_until_every_agent_has_reported_or_is_gone() {
+    for spec in [sized(&[("data", 64)], 1), sharing(&["/x"], 1)] {
+        for returns in [true, false] {
+            let mut world = World::new();
+            let backup = back_up_suspended(&mut world, &spec);
+            world.apply(spec.clone());
+            let first = copies(&world);
+            let (at, found) = leave_idle_volume(&mut world, &spec);
+            world.restore(backup);
+            world.connect(1 - at);
+            report_volumes(&mut world, 1 - at, Vec::new());
+            world.pass(60);
+            world.apply(spec.clone());
+            assert!(copies(&world).is_empty());
+            if returns {
+                world.connect(at);
+                world.pass(5);
+                assert!(copies(&world).is_empty(), "a hello is no report");
+                report_volumes(&mut world, at, found);
+            } else {
+                let agent = world.agents[at].id.unwrap();
+                let gone = Request::OrderAgent(AgentOrder::Gone { agent });
+                world.cluster.ask(world.cluster.leader(), gone);
+            }
+            world.pass(5);
+            assert_eq!(copies(&world).len(), 1);
+            assert_eq!(copies(&world) == first, returns);
+        }
+    }
+}
+
+#[test]
+fn a_new_volume_waits_for_an_agent_that_joined_after_the_backup() {
+    let spec = sharing(&["/x"], 1);
+    let mut world = World {
+        cluster: Cluster::new(1),
+        agents: Default::default(),
+        first_state: TaskState::Running,
+        fewest: usize::MAX,
+    };
+    world.pass(3);
+    let backup = world.backup();
+    world.connect(0);
+    world.apply(spec.clone());
+    let first = copies(&world);
+    let (_, found) = leave_idle_volume(&mut world, &spec);
+    world.restore(backup);
+    world.connect(1);
+    world.apply(spec.clone());
+    assert!(copies(&world).is_empty());
+    world.connect(0);
+    world.pass(GRACE);
+    assert!(copies(&world).is_empty());
+    report_volumes(&mut world, 0, found);
+    assert_eq!(copies(&world), first);
+}
+
+#[test]
+fn a_new_volume_waits_while_an_agent_has_undescribed_data_that_may_be_its_own() {
+    for spec in [sized(&[("data", 64)], 1), sharing(&["/x"], 1)] {
+        let mut world = World::new();
+        let backup = back_up_suspended(&mut world, &spec);
+        world.apply(spec.clone());
+        let id = copies(&world).first().unwrap().1.to_string();
+        let (at, _) = leave_idle_volume(&mut world, &spec);
+        world.restore_and_converge(backup);
+        report_volumes(&mut world, at, vec![FoundVolume::undescribed(id)]);
+        world.pass(GRACE);
+        world.apply(spec.clone());
+        assert!(copies(&world).is_empty());
+        let other = FoundVolume::undescribed("other".to_owned());
+        report_volumes(&mut world, at, vec![other]);
+        assert_eq!(copies(&world).len(), 1);
     }
 }
 

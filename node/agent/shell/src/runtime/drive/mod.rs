@@ -567,6 +567,7 @@ impl Driver {
             keeper: self.keeper.epoch().is_some(),
             room: self.agent.room(),
             is_shutting_down: self.agent.is_shutting_down(),
+            was_restored: self.agent.was_restored(),
             is_ready_for_power_off: self.agent.is_ready_for_power_off(),
             doubts_clock: !self.agent.trusts_clock(),
             tasks: self.agent.tasks().len(),

@@ -214,8 +214,8 @@ impl Sandboxes {
         Ok(())
     }
 
-    /// Records the volumes on the root disk and on the disks among `resources`. Releases before 0.4 recorded none.
-    pub(crate) fn record_volumes(&self, resources: &Resources) {
+    /// The directories of the volumes on the root disk and on the disks among `resources`.
+    fn all_volumes(&self, resources: &Resources) -> Vec<PathBuf> {
         let disks = resources.iter().filter_map(|it| {
             let source = it.terms.as_ref()?.disk.as_ref()?.source.as_ref()?;
             source.root.as_deref().map(Path::new)
@@ -225,7 +225,22 @@ impl Sandboxes {
             .flat_map(|it| subdirectories(it.join(ROLES)));
         let groups = roles.chain([self.root.join(NAMED)]);
         let all = groups.flat_map(subdirectories).flat_map(subdirectories);
-        for volume in all.filter(|it| it.extension().is_none()) {
+        all.filter(|it| it.extension().is_none()).collect()
+    }
+
+    /// The volumes with data that no task has described: a transfer has filled them, or an earlier release.
+    pub(crate) fn undescribed_volumes(&self, resources: &Resources) -> Vec<FoundVolume> {
+        let all = self.all_volumes(resources).into_iter().filter(|volume| {
+            !self.known().is_described::<FoundVolume>(volume)
+                && !fs::read_dir(volume).is_ok_and(|mut it| it.next().is_none())
+        });
+        let ids = all.filter_map(|it| Some(it.parent()?.file_name()?.to_str()?.to_owned()));
+        ids.map(FoundVolume::undescribed).collect()
+    }
+
+    /// Records all volumes. Releases before 0.4 recorded none.
+    pub(crate) fn record_volumes(&self, resources: &Resources) {
+        for volume in self.all_volumes(resources) {
             if let Err(error) = self.known().record(&volume) {
                 tracing::warn!(volume = %volume.display(), %error, "cannot record a volume");
             }
@@ -580,6 +595,21 @@ pub(crate) mod tests {
             let linked = sandboxes.link_volumes(folder.path(), &volume(bad, 1), &[], None);
             assert!(linked.is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_volume_with_data_and_no_description_is_reported_by_its_id() {
+        let data = tempfile::tempdir().unwrap();
+        let sandboxes = Sandboxes::new(data.path());
+        let [old, described, empty] =
+            ["shop+db/2", "new/3", "idle/4"].map(|it| data.path().join(NAMED).join(it));
+        for volume in [old.join("d"), described.join("d"), empty] {
+            fs::create_dir_all(volume).unwrap();
+        }
+        sandboxes.record_volumes(&Resources::new());
+        let found = FoundVolume::undescribed("shop+db".to_owned());
+        sandboxes.known().describe(&described, &found).unwrap();
+        assert_eq!(sandboxes.undescribed_volumes(&Resources::new()), [found]);
     }
 
     #[test]

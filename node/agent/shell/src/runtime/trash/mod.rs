@@ -65,12 +65,15 @@ impl VolumeTrash {
         .recovered()
     }
 
-    /// The volumes that tasks of services and jobs have used on this agent, and that have not been removed.
+    /// The volumes that tasks of services and jobs have used on this agent, and that have not been removed. The
+    /// undescribed ones on the root disk and on the disks among `resources` come first.
     ///
     /// # Errors
     /// An I/O error.
-    pub fn volumes(&self) -> io::Result<Vec<FoundVolume>> {
-        self.sandboxes.known().descriptions()
+    pub fn volumes(&self, resources: &shoal_api::Resources) -> io::Result<Vec<FoundVolume>> {
+        let mut all = self.sandboxes.undescribed_volumes(resources);
+        all.extend(self.sandboxes.known().descriptions::<FoundVolume>()?);
+        Ok(all)
     }
 
     /// Moves a destroyed volume to the trash. Repeating it changes nothing.

@@ -88,6 +88,34 @@ fn restore(case: &mut Case, mut snapshot: Snapshot) {
     case.run(5);
 }
 
+#[test]
+fn a_volume_that_waits_after_a_restore_names_the_agent() {
+    for volume in ["source = 'data'", "size = '8MiB'"] {
+        let mut case = Case {
+            cluster: crate::tests::Cluster::new(""),
+            condition: "",
+            was_quiet: false,
+            has_fired: false,
+        };
+        let keys = format!("volumes = [{{ path = 'data', {volume} }}]\n");
+        case.apply(&service("db", &format!("{keys}instances = 0")));
+        let backup = Snapshot {
+            index: case.master.applied(),
+            term: Term(1),
+            membership: Membership::default(),
+            chunks: case.state().write(),
+        };
+        let hello = case.hello("a");
+        restore(&mut case, backup);
+        case.connect(hello);
+        case.apply(&service("db", &keys));
+        case.skip(2);
+        let all = case.problems();
+        let cause = "may be on agent a, which has not reported its volumes";
+        assert!(all.iter().any(|it| it.message.contains(cause)), "{all:#?}");
+    }
+}
+
 pub(super) fn orphans_running(case: &mut Case) {
     let backup = Snapshot {
         index: case.master.applied(),
