@@ -16,14 +16,9 @@ pub(crate) struct Location {
 impl Location {
     /// Asks git for the repository. Without git or a remote `origin`, only the directory identifies the project.
     pub fn origin(&self, project: &str) -> Origin {
-        let remote = self.git(&["config", "--get", "remote.origin.url"]);
-        let repository = remote.and_then(|url| {
-            let inside = self.git(&["rev-parse", "--show-prefix"])?;
-            Some(
-                format!("{}/{inside}", repository(&url))
-                    .trim_end_matches('/')
-                    .to_owned(),
-            )
+        let repository = inside_checkout(&self.directory).and_then(|inside| {
+            let whole = format!("{}/{inside}", repository(&self.remote()?));
+            Some(whole.trim_end_matches('/').to_owned())
         });
         Origin {
             project: format!("/{project}"),
@@ -33,10 +28,16 @@ impl Location {
         }
     }
 
-    /// A pipeline often runs as another user than the checkout's owner, and these commands execute nothing from it.
-    fn git(&self, arguments: &[&str]) -> Option<String> {
+    /// A pipeline often runs as another user than the checkout's owner, and this command executes nothing from it.
+    fn remote(&self) -> Option<String> {
         let mut command = Command::new("git");
-        command.args(["-c", "safe.directory=*"]).args(arguments);
+        command.args([
+            "-c",
+            "safe.directory=*",
+            "config",
+            "--get",
+            "remote.origin.url",
+        ]);
         // A hook has these variables for another repository.
         command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE");
         let output = command.current_dir(&self.directory).output().ok()?;
@@ -45,6 +46,15 @@ impl Location {
             .success()
             .then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
+}
+
+/// The path of a directory below the root of its git checkout.
+fn inside_checkout(directory: &Path) -> Option<String> {
+    let real = directory.canonicalize().ok()?;
+    // In a worktree or a submodule, `.git` is a file.
+    let is_root = |it: &&Path| it.join(".git").is_file() || it.join(".git").join("HEAD").exists();
+    let inside = real.strip_prefix(real.ancestors().find(is_root)?).ok()?;
+    Some(Vec::from_iter(inside.iter().map(|it| it.to_string_lossy())).join("/"))
 }
 
 fn local(path: &Path) -> String {
@@ -94,6 +104,24 @@ fn repository(url: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_nearest_checkout_is_the_root_of_a_directory() {
+        let root = tempfile::tempdir().unwrap();
+        for path in [".git", "a/.git", "a/deploy", "module/deploy"] {
+            std::fs::create_dir_all(root.path().join(path)).unwrap();
+        }
+        for path in [".git/HEAD", "module/.git"] {
+            std::fs::write(root.path().join(path), "").unwrap();
+        }
+        for (path, inside) in [
+            ("", ""),
+            ("a/deploy", "a/deploy"),
+            ("module/deploy", "deploy"),
+        ] {
+            assert_eq!(inside_checkout(&root.path().join(path)).unwrap(), inside);
+        }
+    }
 
     #[test]
     fn every_address_of_a_repository_gives_the_same_origin() {
