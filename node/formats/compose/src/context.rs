@@ -15,7 +15,7 @@ pub enum Rules {
 }
 
 /// The cluster's part in a translation. The default gives every service Docker's rules.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Context {
     /// The Compose names of the services that keep [`Rules::Level3`].
     pub level3: BTreeSet<String>,
@@ -39,7 +39,7 @@ pub struct Context {
 }
 
 /// The volumes and the copies that a project has in a cluster. A path keeps the volume that holds its data.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Storage {
     /// The full names of the volumes that exist, or that the launch of a deployed service creates.
     pub volumes: BTreeSet<String>,
@@ -62,7 +62,7 @@ impl Storage {
 }
 
 /// What the translation of Traefik's labels needs from the cluster.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TraefikContext {
     /// The middlewares of other projects within the caller's prefix: by name, the definition that each service has.
     pub middlewares: BTreeMap<String, BTreeMap<String, String>>,

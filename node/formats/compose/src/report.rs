@@ -10,7 +10,7 @@ use crate::tree::Tree;
 
 /// Errors and warnings. Lines are numbered through all files of the project, so that a position identifies its file
 /// after merging and translation.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Report {
     /// What prevents a deployment.
     pub errors: Vec<Diagnostic>,

@@ -139,17 +139,27 @@ impl ProjectPlan {
         if context.keeps_all_mounts || request.docker_rules || deployed.services.is_empty() {
             return Ok(context);
         }
+        let complete = |id: &String, keys: &Keys| {
+            completed(keys, self.additions.get(id).map_or(&[][..], Vec::as_slice)).ok()
+        };
+        let current = translate(&context)?.unwrap_or_default().services;
+        let has_current_mounts = |(id, old): (&String, &Keys)| {
+            let new = current.iter().find(|it| it.0 == *id);
+            new.and_then(|it| complete(id, &it.1))
+                .is_some_and(|it| volumes(&it) == volumes(old))
+        };
+        if deployed.services.iter().all(has_current_mounts) {
+            return Ok(context);
+        }
         let earlier = Context {
             keeps_all_mounts: true,
             ..context.clone()
         };
         let mut kept = translate(&earlier)?.unwrap_or_default().services;
         kept.retain(|(id, keys)| {
-            let additions = self.additions.get(id).map_or(&[][..], Vec::as_slice);
             !self.moved.contains(id)
-                && completed(keys, additions).is_ok_and(|it| deployed.has_same_tasks(id, &it))
+                && complete(id, keys).is_some_and(|it| deployed.has_same_tasks(id, &it))
         });
-        let current = translate(&context)?.unwrap_or_default().services;
         let names = outline
             .ids
             .iter()
@@ -187,5 +197,41 @@ impl ProjectPlan {
         }
         ProjectPlan::pin_jobs(completed.into_iter());
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_project_with_earlier_mounts_needs_more_translations() {
+        let service = |is_earlier: bool| {
+            let keys = json!({ "image": "i", "volumes": [{ "path": "/a", "source": "a", "read_only": !is_earlier }] });
+            ("/shop/web".to_owned(), keys.as_object().cloned().unwrap())
+        };
+        for (is_earlier, translations) in [(false, 1), (true, 3)] {
+            let (mut described, count) = (Described::default(), Cell::new(0));
+            described.outline.ids = [("web".to_owned(), "/shop/web".to_owned())].into();
+            described.deployed.services = [service(is_earlier)].into();
+            let translate = |context: &Context| {
+                count.set(count.get() + 1);
+                Ok::<_, ()>(Some(Translated {
+                    services: vec![service(context.keeps_mounts("web"))],
+                    ..Translated::default()
+                }))
+            };
+            let mut plan = ProjectPlan {
+                stores_seeds: true,
+                ..ProjectPlan::default()
+            };
+            let context = plan.context(&ProjectRequest::default(), described, translate);
+            assert_eq!(context.unwrap().keeps_mounts("web"), is_earlier);
+            assert_eq!(count.get(), translations);
+        }
     }
 }

@@ -120,7 +120,7 @@ pub fn keys(workload: &Workload, sites: Option<&MultiSite>) -> Option<Keys> {
     };
     sites
         .map(|it| it.definition.clone())
-        .or_else(|| json!(service).as_object().cloned())
+        .or_else(|| json!(service).as_object_mut().map(std::mem::take))
 }
 
 /// Whether the main container or a sidecar has an image.

@@ -1,5 +1,6 @@
 //! Reads Compose files from this machine, and turns them into native definitions.
 
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -7,8 +8,8 @@ use std::{env, fs, io};
 
 use clap::Args;
 use shoal_client::secrets::SecretValue;
-use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request, Storage};
-use shoal_document::{Diagnostic, Position};
+use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request, Storage, Translation};
+use shoal_document::{Diagnostic, Node, Position};
 use shoal_portable::MetadataExt as _;
 use shoal_spec::read::{self, Variables};
 use shoal_v1::warning::Warning;
@@ -70,8 +71,27 @@ pub(super) fn file_in(directory: &Path) -> Option<PathBuf> {
 }
 
 /// The Compose files of a command line, in their order, and the file system around them.
+///
+/// A command translates the project in several contexts, with the same flags. They share one reading of each file.
 #[derive(Default)]
-pub(super) struct Input(Vec<(PathBuf, String)>);
+pub(super) struct Input {
+    files: Vec<(PathBuf, String)>,
+    loaded: OnceCell<(Option<shoal_compose::Project>, shoal_compose::Report)>,
+    contents: Cache<PathBuf, Vec<u8>>,
+    /// The id of each local path and bundle name.
+    bundles: Cache<(PathBuf, String), String>,
+    valid: RefCell<Vec<Valid>>,
+}
+
+type Cache<K, V> = RefCell<BTreeMap<K, Result<V, String>>>;
+
+/// A translation without errors.
+struct Valid {
+    context: Context,
+    document: Node,
+    definitions: Vec<Definition>,
+    found: shoal_compose::Report,
+}
 
 impl Input {
     /// Adds a Compose file, or an override of an earlier one. Returns false for any other file.
@@ -90,9 +110,9 @@ impl Input {
         };
         let is_foreign = |line: &str| line.starts_with("id:");
         let is_override =
-            !self.0.is_empty() && text.lines().any(is_section) && !text.lines().any(is_foreign);
+            !self.files.is_empty() && text.lines().any(is_section) && !text.lines().any(is_foreign);
         let is_compose = is_override || shoal_compose::is_compose(text);
-        self.0
+        self.files
             .extend(is_compose.then(|| (absolute(Path::new(file)), text.to_owned())));
         is_compose
     }
@@ -104,14 +124,21 @@ impl Input {
         context: &Context,
         report: &mut Report,
     ) -> Vec<Definition> {
-        if self.0.is_empty() {
+        if self.files.is_empty() {
             let is_idle = *flags != ComposeFlags::default() && report.errors.is_empty();
             let why = "--project-name, --profile and --env-file need a Compose file";
             report.errors.extend(is_idle.then(|| why.to_owned()));
             return Vec::new();
         }
-        let mut found = shoal_compose::Report::default();
-        let definitions = self.translate(flags, context, &mut found);
+        if let Some(own) = self.valid.borrow().iter().find(|it| it.context == *context) {
+            describe(&own.found, report);
+            return own.definitions.clone();
+        }
+        let (loaded, found) = self.loaded.get_or_init(|| self.load(flags));
+        let mut found = found.clone();
+        let definitions = loaded
+            .as_ref()
+            .and_then(|it| self.translate(it, context, &mut found));
         describe(&found, report);
         definitions.unwrap_or_default()
     }
@@ -122,8 +149,7 @@ impl Input {
         flags: &ComposeFlags,
         report: &mut Report,
     ) -> Option<serde_json::Value> {
-        let mut found = shoal_compose::Report::default();
-        let project = self.0.first().and_then(|_| self.load(flags, &mut found));
+        let (project, found) = self.files.first().map(|_| self.load(flags))?;
         describe(&found, report);
         project.map(|it| it.to_json())
     }
@@ -131,38 +157,35 @@ impl Input {
     fn load(
         &self,
         flags: &ComposeFlags,
-        found: &mut shoal_compose::Report,
-    ) -> Option<shoal_compose::Project> {
+    ) -> (Option<shoal_compose::Project>, shoal_compose::Report) {
         let variables = env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         let request = Request {
-            files: self.0.iter().map(|(path, _)| path.clone()).collect(),
+            files: self.files.iter().map(|(path, _)| path.clone()).collect(),
             name: flags.project_name.clone(),
             profiles: flags.profiles.clone(),
             env_files: flags.env_files.iter().map(|it| absolute(it)).collect(),
             environment: variables.collect(),
         };
-        shoal_compose::load(&request, self, found)
+        let mut found = shoal_compose::Report::default();
+        (shoal_compose::load(&request, self, &mut found), found)
     }
 
     fn translate(
         &self,
-        flags: &ComposeFlags,
+        loaded: &shoal_compose::Project,
         context: &Context,
         found: &mut shoal_compose::Report,
     ) -> Option<Vec<Definition>> {
-        let loaded = self.load(flags, found)?;
-        let own = shoal_compose::translate(&loaded, self, context, found)?;
-        let source = |source: &str| native::source(&self.0[0].0, source);
-        let objects = read::read(
-            vec![own.document],
-            &mut Variables::default(),
-            &source,
-            &mut found.errors,
-        );
+        let own = shoal_compose::translate(loaded, self, context, found)?;
+        let mut valid = self.valid.borrow_mut();
+        let mut definitions = match valid.iter().find(|it| it.document == own.document) {
+            Some(same) => same.definitions.clone(),
+            None => self.definitions(&own, found),
+        };
         let project = Arc::new(Project {
             location: Location {
-                directory: loaded.directory,
+                directory: loaded.directory.clone(),
                 names_project: loaded.is_named_after_directory,
             },
             outline: own.outline,
@@ -182,15 +205,29 @@ impl Input {
             empty_volumes: Vec::from_iter(own.empty_volumes),
             bundles: own.bundles,
         });
-        let definitions = objects.into_iter().map(|object| Definition {
-            project: Some(Arc::clone(&project)),
-            ..native::definition(origin(found, object.position), object)
-        });
-        Some(definitions.collect())
+        for one in &mut definitions {
+            one.project = Some(Arc::clone(&project));
+        }
+        valid.extend(found.errors.is_empty().then(|| Valid {
+            context: context.clone(),
+            document: own.document,
+            definitions: definitions.clone(),
+            found: found.clone(),
+        }));
+        Some(definitions)
+    }
+
+    fn definitions(&self, own: &Translation, found: &mut shoal_compose::Report) -> Vec<Definition> {
+        let source = |source: &str| native::source(&self.files[0].0, source);
+        let (documents, mut variables) = (vec![own.document.clone()], Variables::default());
+        let objects = read::read(documents, &mut variables, &source, &mut found.errors);
+        let all = objects.into_iter();
+        all.map(|it| native::definition(origin(found, it.position), it))
+            .collect()
     }
 
     fn text(&self, path: &Path) -> Option<&str> {
-        self.0
+        self.files
             .iter()
             .find(|it| it.0 == path)
             .map(|it| it.1.as_str())
@@ -232,14 +269,20 @@ impl Files for Input {
     }
 
     fn bundle(&self, path: &Path, name: &str) -> Result<String, String> {
-        super::bundles::identify(path, name)
+        let hash = || shoal_transfer::bundle::identify(name, path).map_err(|it| it.to_string());
+        let mut all = self.bundles.borrow_mut();
+        all.entry((path.to_owned(), name.to_owned()))
+            .or_insert_with(hash)
+            .clone()
     }
 
     fn read(&self, path: &Path) -> Result<Vec<u8>, String> {
-        match self.text(path) {
+        let read = || match self.text(path) {
             Some(text) => Ok(text.into()),
             None => fs::read(path).map_err(|error| error.to_string()),
-        }
+        };
+        let mut all = self.contents.borrow_mut();
+        all.entry(path.to_owned()).or_insert_with(read).clone()
     }
 }
 
@@ -270,4 +313,29 @@ pub(crate) fn absolute(path: &Path) -> PathBuf {
         }
     }
     whole
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_translations_see_one_version_of_a_file_and_their_own_rules() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |text: &str| fs::write(root.path().join("app.conf"), text).unwrap();
+        let text = "name: shop\nservices: { web: { image: web, volumes: ['./app.conf:/etc/app.conf:ro'] } }";
+        let mut input = Input::default();
+        assert!(input.take(&root.path().join("compose.yaml").to_string_lossy(), text));
+        let read = |context: Context| {
+            let all = input.read(&ComposeFlags::default(), &context, &mut Report::default());
+            serde_json::json!(all[0].service())
+        };
+        write("first");
+        let current = read(Context::default());
+        write("later");
+        let earlier = read(Context::earlier());
+        assert_eq!(earlier["volumes"][0]["file"]["content"], "first");
+        assert_ne!(earlier, current);
+        assert_eq!(read(Context::default()), current);
+    }
 }

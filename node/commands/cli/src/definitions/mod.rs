@@ -3,7 +3,6 @@
 //! In a file of Marathon's or Chronos' format, a value is either converted to the type that the API expects, or
 //! refused with its position.
 
-mod bundles;
 pub(crate) mod compose;
 mod job;
 mod native;
