@@ -13,8 +13,6 @@ use shoal_spec::apply::{Outcome, differing_keys};
 use shoal_spec::export::{self, Specs};
 use shoal_spec::model::Service;
 use shoal_spec::store;
-use shoal_v1::mounts::Deployed;
-use shoal_v1::projects::Keys;
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_v1::warning::Code;
 use shoal_workload::compile;
@@ -84,7 +82,7 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             &definitions,
             &planned,
         )?;
-        super::local_edits::preview(client, &definitions);
+        super::local_edits::preview(client, &definitions, &planned.deployed);
         let (native, foreign): (Vec<_>, Vec<_>) =
             definitions.iter().partition(|one| one.native.is_some());
         for one in native {
@@ -252,29 +250,6 @@ pub(super) fn native_pair(
     let mut new = export::service(&stored_apps(one, FormatLevel::NEWEST)?[0].spec).native;
     new.digests.clear();
     Ok((deployed.service.get(name).map(to_json), json!(new)))
-}
-
-/// The deployed versions of these services, and the named volumes.
-pub(super) fn deployed(client: &Client, services: &[(String, Keys)]) -> Result<Deployed, Failure> {
-    let mut all = Deployed::default();
-    for (id, keys) in services {
-        let name = id.trim_start_matches('/');
-        let old = if keys.contains_key("sites") {
-            let kind = shoal_spec::read::Kind::Service;
-            crate::site_rollouts::find_exact(client, kind, id)?
-                .map(|it| json!(it.wanted.definition))
-        } else {
-            let specs = found(client.get(&format!("{}/{}", export::PATH, encode(name))))?;
-            let specs = specs.map(parse::<Specs>).transpose()?.unwrap_or_default();
-            specs.document.service.get(name).map(to_json)
-        };
-        if let Some(Value::Object(keys)) = old {
-            all.services.insert(id.clone(), keys);
-        }
-    }
-    let volumes = crate::storage::named_volumes::list(client)?;
-    all.volumes = volumes.into_iter().map(|it| it.name).collect();
-    Ok(all)
 }
 
 /// Whether a native definition differs from what is deployed, and in which top-level keys.

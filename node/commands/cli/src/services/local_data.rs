@@ -35,7 +35,10 @@ pub(super) fn pending<'a>(
     project: &'a Project,
     definitions: &[Definition],
 ) -> Result<Vec<Upload<'a>>, Failure> {
-    let mut all = Vec::new();
+    if project.data.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (volumes, mut all) = (named_volumes::list(client)?, Vec::new());
     for (volume, path) in &project.data {
         let (upload, path) = (
             Upload {
@@ -57,7 +60,7 @@ pub(super) fn pending<'a>(
             let hint = "in `x-shoal.mounts`, set it to `empty` to start without the data, or to `files` to give each task a copy";
             return Err(Failure::new(Exit::Usage, why, hint));
         }
-        if !named_volumes::list(client)?
+        if !volumes
             .iter()
             .any(|it| it.name == *volume && is_filled(project, it))
         {

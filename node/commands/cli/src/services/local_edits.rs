@@ -13,6 +13,7 @@ use shoal_spec::limits::EDITED_FILES_BYTES;
 use shoal_transfer::sync::{self, Scan};
 use shoal_v1::images::{self, ImageList};
 use shoal_v1::project_operations::EditedFiles;
+use shoal_v1::projects::Keys;
 use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten, PATH};
 use shoal_v1::warning::Code;
 
@@ -37,11 +38,15 @@ pub(super) struct Edits<'a> {
 }
 
 /// Prints what `shoal apply` would send, or why it would fail.
-pub(super) fn preview(client: &Client, definitions: &[Definition]) {
+pub(super) fn preview(
+    client: &Client,
+    definitions: &[Definition],
+    deployed: &BTreeMap<String, Keys>,
+) {
     if let Err(failure) = Edits::review(
         client,
         Project::of(definitions).as_deref(),
-        definitions,
+        (definitions, deployed),
         &[],
     ) {
         warn(Code::FilesNotCopied, failure.error);
@@ -60,7 +65,7 @@ impl<'a> Edits<'a> {
     pub fn review(
         client: &Client,
         project: Option<&'a Project>,
-        definitions: &[Definition],
+        (definitions, deployed): (&[Definition], &BTreeMap<String, Keys>),
         overwrite: &[PathBuf],
     ) -> Result<Self, Failure> {
         let (mut edits, overwrite) = (
@@ -85,9 +90,12 @@ impl<'a> Edits<'a> {
         let Some(project) = project else {
             return Ok(edits);
         };
-        note_replacements(client, definitions);
+        note_replacements(client, definitions, deployed);
+        let loaded = match project.bundles.is_empty() {
+            true => Vec::new(),
+            false => crate::storage::images::loaded(client)?.images,
+        };
         for (reference, path) in &project.bundles {
-            let loaded = crate::storage::images::loaded(client)?.images;
             if !loaded
                 .iter()
                 .any(|it| it.reference == *reference && !it.agents.is_empty())
@@ -185,11 +193,16 @@ impl<'a> Edits<'a> {
 
 /// Prints a note for each service that gets new containers because a mounted file changed. Users
 /// may not expect that, because Docker keeps the container after such an edit.
-fn note_replacements(client: &Client, definitions: &[Definition]) {
+fn note_replacements(
+    client: &Client,
+    definitions: &[Definition],
+    deployed: &BTreeMap<String, Keys>,
+) {
     for one in definitions {
-        if one
-            .service()
-            .is_some_and(|it| !copies(&to_json(it)).is_empty())
+        let own = to_json(&one.service());
+        let known = deployed.get(&one.name).filter(|_| one.sites.is_none());
+        if !copies(&own).is_empty()
+            && known.is_none_or(|it| copies(&to_json(it)) != copies(&own))
             && let Ok((Some(old), new)) = super::diff::native_pair(client, one)
             && copies(&old) != copies(&new)
         {

@@ -278,7 +278,7 @@ fn checked(
     super::depends_on::check(client, &definitions, &flags.input)?;
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, planned)?;
-    super::local_edits::preview(client, &definitions);
+    super::local_edits::preview(client, &definitions, &planned.deployed);
     ask(client, definitions, (planned, &preparation), flags, held)
 }
 

@@ -1,10 +1,19 @@
 //! Reads files for one cluster. The master chooses the rules of Compose services, adds their images' volumes, and finds orphans.
 
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
 use clap::Args;
+use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_compose::Context;
 use shoal_host::failure::{Exit, Failure};
+use shoal_http::query::encode;
+use shoal_spec::export::{self, Specs};
 use shoal_spec::origin::Origin;
+use shoal_spec::read::Kind;
+use shoal_v1::images::ImageList;
+use shoal_v1::mounts::Deployed;
 use shoal_v1::preparation::Translated;
 use shoal_v1::projects::{self, Keys, Orphan, PATH, ProjectPlan, ProjectRequest};
 use shoal_v1::warning::{Code, Severity, Warning};
@@ -15,7 +24,8 @@ use crate::definitions::compose::Project;
 use crate::definitions::{self, Definition, Trial};
 use crate::output::{printable, report};
 use crate::response::{found, parse, to_json};
-use crate::storage::images;
+use crate::site_rollouts;
+use crate::storage::{images, named_volumes};
 
 /// The options of `shoal apply` and `shoal plan` for images and Compose projects.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -36,6 +46,9 @@ pub struct ProjectUpdateFlags {
 pub(super) struct Planned {
     request: ProjectRequest,
     plan: ProjectPlan,
+    images: OnceCell<ImageList>,
+    /// The deployed versions of the project's services with mounts, by id.
+    pub deployed: BTreeMap<String, Keys>,
     /// The ids of the orphans that the command removes.
     pub removed: Vec<String>,
     pub set: Set,
@@ -66,7 +79,7 @@ pub(super) fn load(
             "",
         ));
     }
-    let (mut all, plan) = (images::pin(client, all)?, &planned.plan);
+    let (mut all, plan) = (images::pin(client, &planned.images, all)?, &planned.plan);
     let native = all
         .iter_mut()
         .filter_map(|it| Some((it.name.as_str(), it.native.as_mut()?, it.sites.as_mut())));
@@ -93,16 +106,28 @@ pub(super) fn load(
     Ok((all, planned))
 }
 
-/// The definitions, each with its keys if it is a native service.
-fn with_keys(
-    client: &Client,
-    all: Vec<Definition>,
-) -> Result<Vec<(String, Option<Keys>)>, Failure> {
-    let pinned = images::pin(client, all)?;
-    Ok(pinned
-        .iter()
-        .map(|it| (it.name.clone(), keys(it)))
-        .collect())
+/// The deployed versions of these services of one project, and the named volumes.
+fn deployed(client: &Client, services: &[(String, Keys)]) -> Result<Deployed, Failure> {
+    let project = services.iter().find_map(|it| it.0.split('/').nth(1));
+    let path = format!("{}/{}", export::PATH, encode(project.unwrap_or_default()));
+    let specs = found(client.get(&path))?.map(parse::<Specs>).transpose()?;
+    let (ordinary, mut all) = (
+        specs.unwrap_or_default().document.service,
+        Deployed::default(),
+    );
+    for (id, keys) in services {
+        let old = match keys.contains_key("sites") {
+            true => site_rollouts::find_exact(client, Kind::Service, id)?
+                .map(|it| json!(it.wanted.definition)),
+            false => ordinary.get(id.trim_start_matches('/')).map(to_json),
+        };
+        if let Some(Value::Object(keys)) = old {
+            all.services.insert(id.clone(), keys);
+        }
+    }
+    let volumes = named_volumes::list(client)?;
+    all.volumes = volumes.into_iter().map(|it| it.name).collect();
+    Ok(all)
 }
 
 fn keys(one: &Definition) -> Option<Keys> {
@@ -116,12 +141,19 @@ impl Planned {
         others: &[Definition],
         trial: Trial<'_>,
     ) -> Result<Context, Failure> {
+        let with_keys = |all: Vec<Definition>| -> Result<Vec<_>, Failure> {
+            let pinned = images::pin(client, &self.images, all)?;
+            Ok(pinned
+                .iter()
+                .map(|it| (it.name.clone(), keys(it)))
+                .collect())
+        };
         let translate = |context: &Context| -> Result<_, Failure> {
             let all = trial(context);
             let Some(project) = Project::of(&all) else {
                 return Ok(None);
             };
-            let services = with_keys(client, all)?
+            let services = with_keys(all)?
                 .into_iter()
                 .filter_map(|(id, keys)| Some((id, keys?)));
             Ok(Some(Translated {
@@ -132,8 +164,10 @@ impl Planned {
             }))
         };
         let request = &mut self.request;
-        let fetch = |services: &[(String, Keys)]| super::diff::deployed(client, services);
-        let described = request.describe(translate, fetch, with_keys(client, others.to_vec())?)?;
+        let fetch = |services: &[(String, Keys)]| {
+            deployed(client, services).inspect(|it| self.deployed.clone_from(&it.services))
+        };
+        let described = request.describe(translate, fetch, with_keys(others.to_vec())?)?;
         if request.project.is_none() && request.services.is_empty() {
             return Ok(Context::default());
         }

@@ -1,5 +1,6 @@
 //! `shoal image`: loads the output of `docker save` into the cluster.
 
+use std::cell::OnceCell;
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::{Path, PathBuf};
@@ -111,15 +112,19 @@ pub(crate) fn loaded(client: &Client) -> Result<ImageList, Failure> {
     }
 }
 
-/// Replaces the names of loaded images in native definitions by their references.
+/// Replaces the names of loaded images in native definitions by their references. `known` keeps the list for the next call.
 pub(crate) fn pin(
     client: &Client,
+    known: &OnceCell<ImageList>,
     mut definitions: Vec<Definition>,
 ) -> Result<Vec<Definition>, Failure> {
     if definitions.iter().all(|it| it.native.is_none()) {
         return Ok(definitions);
     }
-    let images = loaded(client)?;
+    let images = match known.get() {
+        Some(images) => images,
+        None => loaded(client).map(|it| known.get_or_init(|| it))?,
+    };
     for Definition {
         name,
         native,
