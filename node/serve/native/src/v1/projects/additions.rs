@@ -76,7 +76,12 @@ pub(super) fn plan(
             change.report_unknown(may_lose, plan);
         }
         let mut volumes = change.volumes(declared.filter(|_| keeps), keeps);
-        change.explain(&volumes, obstacle.as_deref(), plan);
+        // An apply is not refused for a conflict that the deployed service already has.
+        let is_new = keeps && is_single(service) && !change.has_conflict(subject);
+        match obstacle.as_deref().zip(volumes.first()).filter(|_| is_new) {
+            Some((why, volume)) => change.refuse(why, volume, plan),
+            None => change.explain(&volumes, obstacle.as_deref(), plan),
+        }
         volumes.retain(|_| obstacle.is_none());
         let user = own.user.as_deref().or(inspected.map(|it| it.user.as_str()));
         all.push(ContainerAddition {
@@ -137,16 +142,7 @@ impl Change<'_> {
         let found = found.filter(|_| native == NativeVolumes::Added);
         let volumes = self.volumes(found.map(|it| &it.volumes[..]), true);
         match obstacle.zip(volumes.first()).filter(|_| is_single) {
-            Some((why, Volume { path, .. })) => {
-                let message = format!(
-                    "{}: every restart would erase its image's VOLUME {path}, because {why}; remove that key, or to \
-                     discard the data, set `image.keep_volumes = false`",
-                    self.id
-                );
-                plan.add(
-                    Warning::refusal(Code::ImageVolumeDiscarded, message).about_service(self.id),
-                );
-            }
+            Some((why, volume)) => self.refuse(why, volume, plan),
             None => self.explain(&volumes, obstacle, plan),
         }
         (obstacle.is_none() && !volumes.is_empty()).then(|| ContainerAddition {
@@ -227,6 +223,31 @@ impl Change<'_> {
         name
     }
 
+    /// Whether the deployed service runs this image under Docker's rules, and cannot have an anonymous volume either.
+    fn has_conflict(&self, subject: &Subject<'_>) -> bool {
+        self.old_image()
+            .is_some_and(|it| it.docker_rules && it.name == self.image.name)
+            && subject
+                .deployed
+                .is_some_and(|it| obstacle(self.id, &it.service).is_some())
+    }
+
+    fn opt_out(&self) -> &'static str {
+        match self.image.docker_rules {
+            true => OPT_OUT,
+            false => "set `image.keep_volumes = false`",
+        }
+    }
+
+    /// Refuses a single instance with a key that conflicts with this anonymous volume.
+    fn refuse(&self, why: &str, volume: &Volume, plan: &mut ProjectPlan) {
+        let (id, path, opt_out) = (self.id, &volume.path, self.opt_out());
+        let message = format!(
+            "{id}: every update would erase its image's VOLUME {path}, because {why}; remove that key, or to discard the data, {opt_out}"
+        );
+        plan.add(Warning::refusal(Code::ImageVolumeDiscarded, message).about_service(id));
+    }
+
     fn explain(&self, volumes: &[Volume], obstacle: Option<&str>, plan: &mut ProjectPlan) {
         let sidecar = self.sidecar.as_ref().map(|it| format!(" (sidecar {it})"));
         let id = format!("{}{}", self.id, sidecar.unwrap_or_default());
@@ -238,10 +259,7 @@ impl Change<'_> {
         if paths.is_empty() {
             return;
         }
-        let opt_out = match self.image.docker_rules {
-            true => OPT_OUT,
-            false => "set `image.keep_volumes = false`",
-        };
+        let opt_out = self.opt_out();
         let (code, message) = match obstacle {
             Some(why) => (
                 Code::ImageVolumeDiscarded,

@@ -102,12 +102,30 @@ fn only_a_single_instance_gets_a_volume_for_each_unmounted_path() {
         (json!({ "image": { "keep_volumes": false } }), &[], ""),
         (json!({ "instances": 2 }), &[], "free to move"),
         (json!({ "site": "a", "standby": 1 }), &[], "free to move"),
-        (json!({ "update": { "surge": "100%" } }), &[], "surge"),
     ] {
         let (result, plan) = planned(&subject(keys.clone(), None), &image);
         assert_eq!(sources(&result.service), expected, "{keys}");
         assert_eq!(plan.notes.is_empty(), note.is_empty(), "{keys}");
         assert!(plan.notes.concat().contains(note), "{plan:?}");
+    }
+}
+
+#[test]
+fn a_key_that_conflicts_with_an_images_volume_is_refused_unless_it_is_deployed() {
+    let image = answers(Version::Wanted, &["/data"]);
+    let surge = json!({ "update": { "surge": "100%" } });
+    let disposable = json!({ "update": { "surge": "100%" }, "image": { "keep_volumes": false } });
+    let (kept, _) = planned(&subject(json!({}), None), &image);
+    let conflicting = definition("docker_rules", surge.clone());
+    for (keys, deployed, refusals) in [
+        (&surge, None, 1),
+        (&surge, Some(&kept), 1),
+        (&surge, Some(&conflicting), 0),
+        (&disposable, None, 0),
+        (&disposable, Some(&kept), 0),
+    ] {
+        let (_, plan) = planned(&subject(keys.clone(), deployed), &image);
+        assert_eq!(plan.refusals.len(), refusals, "{keys}: {plan:?}");
     }
 }
 
