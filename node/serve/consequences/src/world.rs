@@ -372,6 +372,37 @@ impl<'a> Comparison<'a> {
         }
     }
 
+    /// The visible services whose instances the change stops to start others: by an update, a rollback, a restart, a
+    /// suspension, a new version of a secret, or the departure of a connected agent.
+    pub fn replacements(&self) -> Vec<Edit<'a>> {
+        let world = &self.after;
+        let stops =
+            |it: &&Edit<'a>| it.replaces || it.update().is_some_and(|it| it.2.instances == 0);
+        let mut ids = BTreeSet::from_iter(self.edits.iter().filter(stops).map(|it| it.id.clone()));
+        for (name, _) in world.change.secrets.iter().filter(|it| *it.1) {
+            let linked = world.linked(&Link::Secret(name.clone()));
+            let users = linked.iter().filter(|it| it.task_secrets().contains(name));
+            ids.extend(users.map(Definition::id));
+        }
+        let is_ordered = |agent: &AgentId| {
+            world.exit_of(*agent) != Some(Exit::Outage) && world.state.has_session(*agent)
+        };
+        let departing = world
+            .outlooks
+            .iter()
+            .filter(|it| it.1.from.iter().any(is_ordered));
+        ids.extend(departing.map(|it| Id::Service(it.0.clone())));
+        let all = ids.into_iter().filter_map(|id| {
+            Some(Edit {
+                old: Some(self.before.get(&id).filter(|it| self.before.sees(it))?),
+                new: Some(world.get(&id)?),
+                id,
+                replaces: true,
+            })
+        });
+        all.collect()
+    }
+
     /// The visible services that lose all their instances with departing agents.
     pub fn stopped(&self) -> Vec<Definition<'a>> {
         let stopped = self.after.outlooks.iter().filter(|it| it.1.after == 0);

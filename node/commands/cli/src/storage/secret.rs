@@ -18,7 +18,7 @@ use shoal_v1::responses::Empty;
 use crate::list::{confirm, filtered};
 use crate::output::terminal::Raw;
 use crate::output::{ColumnOf, OutputForm, calendar, print_json, print_rows, report_received};
-use crate::review::{Previewed, ReviewFlags};
+use crate::review::{Accept, Previewed, ReviewFlags};
 
 /// `shoal secret`.
 #[derive(Clone, Debug, Subcommand)]
@@ -30,6 +30,9 @@ pub enum SecretCommand {
         /// Read the value from this file.
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
+        /// The harms that do not refuse the restart of its users.
+        #[command(flatten)]
+        accept: Accept,
     },
     /// Print the value of a secret exactly as it was stored.
     #[command(disable_version_flag = true)]
@@ -78,7 +81,9 @@ pub fn run(
 ) -> Result<(), Failure> {
     let list = SecretCommand::List { prefix: None };
     match command.unwrap_or(&list) {
-        SecretCommand::Set { name, file } => set(client, form, name, file.as_deref()),
+        SecretCommand::Set { name, file, accept } => {
+            set(&accept.confirm(client), form, name, file.as_deref())
+        }
         SecretCommand::Get { name, version } => {
             let version = version.map(|version| version.to_string());
             let document = client.get(&filtered(&name.route(), &[("version", &version)]))?;

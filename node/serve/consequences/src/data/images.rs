@@ -11,9 +11,9 @@ use crate::report::about;
 use crate::world::{Comparison, Edit, World};
 
 pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
-    for edit in &both.edits {
-        out.extend(unmounted(&both.after, edit).or_else(|| erased(&both.after, edit)));
-    }
+    let (world, replaced) = (&both.after, both.replacements());
+    out.extend(both.edits.iter().filter_map(|it| unmounted(world, it)));
+    out.extend(replaced.iter().filter_map(|it| erased(world, it)));
 }
 
 /// Both native definitions of an update, unless the new one says that its image's volumes are disposable.
@@ -22,7 +22,7 @@ fn definitions(edit: &Edit<'_>) -> Option<(Service, Service)> {
     (new.image.as_ref()?.0.keep_volumes != Some(false)).then_some((old, new))
 }
 
-fn is_single(spec: &ServiceSpec) -> bool {
+pub(super) fn is_single(spec: &ServiceSpec) -> bool {
     let has_standby = spec.site().is_some_and(|it| it.standby > 0);
     spec.kind == ServiceKind::Counted && spec.instances <= 1 && !has_standby
 }
@@ -59,9 +59,11 @@ fn unmounted(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
 
 /// Refuses to replace a single instance that has data in an unmounted `VOLUME`, unless a volume takes that data over.
 fn erased(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
-    let (id, before, after) = edit.update().filter(|_| edit.replaces)?;
-    let is_planned = after.main_settings().docker_rules || before.main_settings().docker_rules;
-    if is_planned
+    let (id, before, after) = edit.update()?;
+    let has_docker_rules = before.main_settings().docker_rules;
+    let moves = world.outlooks.get(id).is_some_and(|it| it.is_replaced);
+    let keeps_layer = has_docker_rules && before.config == after.config && !moves;
+    if keeps_layer
         || !is_single(before)
         || !is_single(after)
         || !world.state.level().supports(Feature::Rules6)
@@ -79,11 +81,14 @@ fn erased(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
     let path = (declared.iter()).find(|it| !is_covered(&old, it) && !is_covered(&new, it))?;
     let why = format!("the new instance starts without the data in its image's VOLUME {path:.200}");
     let keeps = match before.main_settings().image_environment && old.project.is_some() {
-        true => "shoal apply --docker-rules FILE".to_owned(),
-        false => format!("shoal restart {id}"),
+        true if has_docker_rules => {
+            "apply the file without a key that conflicts with a volume".to_owned()
+        }
+        true => "run `shoal apply --docker-rules FILE`".to_owned(),
+        false => format!("run `shoal restart {id}`"),
     };
     let remedy = format!(
-        "first run `{keeps}`, which moves it to a volume, or set `image.keep_volumes` to false if it is disposable"
+        "first {keeps}, which moves it to a volume, or set `image.keep_volumes` to false if it is disposable"
     );
     let finding = about(id, Code::ImageVolumeDiscarded, why);
     Some(finding.with_remedy(remedy).unless_accepted(id))

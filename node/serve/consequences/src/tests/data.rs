@@ -289,6 +289,41 @@ fn neither_a_restart_nor_a_rollback_erases_the_volume_of_an_image() {
 }
 
 #[test]
+fn neither_a_secret_nor_a_drain_nor_a_suspension_erases_the_volume_of_an_image() {
+    let db = "[service.db]\nimage = 'db'\nenv.A = { secret = 'file' }\n";
+    let rotation = |name: &str| Change {
+        secrets: [(name.to_owned(), true)].into(),
+        ..Change::default()
+    };
+    let refused = "Refusal ImageVolumeDiscarded /db";
+    let mut cluster = Cluster::new(&["a", "b"]);
+    cluster.apply(db);
+    let home = cluster.agents_of("/db").remove(0);
+    assert_eq!(cluster.of(&rotation("/file")), [refused]);
+    assert!(cluster.of(&rotation("/other")).is_empty());
+    assert_eq!(cluster.without(&home, DRAIN)[0], refused);
+    assert_eq!(cluster.plan(&format!("{db}instances = 0"))[0], refused);
+    let lost = cluster.without(&home, Exit::Outage);
+    assert!(lost.iter().all(|it| it != refused), "{lost:?}");
+}
+
+#[test]
+fn under_dockers_rules_only_a_restart_keeps_an_unmounted_volume() {
+    let db = "[service.db]\nimage = { name = 'db', docker_rules = true }\n";
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(db);
+    let restart = Change {
+        restarts: [id("/db")].into(),
+        ..Change::default()
+    };
+    assert!(cluster.of(&restart).is_empty());
+    assert_eq!(
+        cluster.plan(&format!("{db}env.A = '1'")),
+        ["Refusal ImageVolumeDiscarded /db"]
+    );
+}
+
+#[test]
 fn no_service_with_sized_volumes_is_created_while_an_agent_is_absent_since_a_restore() {
     use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
     let mut cluster = Cluster::new(&["a", "b"]);

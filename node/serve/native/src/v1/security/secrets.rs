@@ -134,6 +134,11 @@ async fn set_secret(call: &Call<'_>, key: &ClusterKey, name: &SecretName) -> Out
         problem(StatusCode::BAD_REQUEST, why, r#"send {"value": "BASE64"}"#)
     })?;
     let view = call.ask_for_view(Request::Read).await?;
+    let change = Change {
+        secrets: [(name.to_string(), true)].into(),
+        ..Change::default()
+    };
+    let mut warnings = call.check(&view, change).await?;
     let stored = super::update_records(call, |records, transaction| {
         let (stored, replaced) = write_secret(
             call,
@@ -152,9 +157,7 @@ async fn set_secret(call: &Call<'_>, key: &ClusterKey, name: &SecretName) -> Out
     });
     let summary = stored.await?;
     let open = unprotected(&view.state.records, name);
-    let mut warnings = Vec::from_iter(
-        open.map(|it| Warning::new(Code::NotEnforced, it).about(Kind::Secret, name)),
-    );
+    warnings.extend(open.map(|it| Warning::new(Code::NotEnforced, it).about(Kind::Secret, name)));
     warnings.extend(hiding_files(call, &view.state, name));
     let is_for_ingress = view
         .state
