@@ -63,6 +63,7 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("volumes.nfs", Feature::Nfs),
     ("volumes.nfs_options", Feature::Nfs),
     ("volumes.on_write", Feature::SeededVolumes),
+    ("volumes.scratch", Feature::SeededVolumes),
     ("volumes.subpath", Feature::SeededVolumes),
     ("wait_for_start", Feature::DependencyOrder),
 ];

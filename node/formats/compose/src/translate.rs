@@ -112,6 +112,7 @@ pub fn translate(
         network::translate(&mut service);
         deploy::translate(&mut service);
         extension::apply(&mut service);
+        mounts::mark_scratch(&mut service);
         middlewares.check(&mut service);
         differences::of_service(name, service.rest, service.report);
         services.insert(name.as_str(), service.native);

@@ -64,6 +64,12 @@ impl Deployed {
         storage
     }
 
+    /// Whether a deployed service has a scratch copy, and therefore no mounts of an earlier release.
+    pub(crate) fn has_scratch(&self, id: &str) -> bool {
+        let all = self.services.get(id).map(volumes).unwrap_or_default();
+        all.iter().any(|it| it["scratch"] == true)
+    }
+
     /// Whether a completed definition would leave the instances of its deployed service running, if no digest changes.
     pub(crate) fn has_same_tasks(&self, id: &str, new: &Keys) -> bool {
         let Some(old) = self.services.get(id) else {

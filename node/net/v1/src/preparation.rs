@@ -158,6 +158,7 @@ impl ProjectPlan {
         let mut kept = translate(&earlier)?.unwrap_or_default().services;
         kept.retain(|(id, keys)| {
             !self.moved.contains(id)
+                && !deployed.has_scratch(id)
                 && complete(id, keys).is_some_and(|it| deployed.has_same_tasks(id, &it))
         });
         let names = outline

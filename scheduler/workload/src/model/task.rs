@@ -243,6 +243,8 @@ table! {
         pub files: BTreeMap<String, File>,
         /// The owner of `files` and their directories, as `UID:GID`. Default: the task's user.
         pub files_owner: Option<String>,
+        /// Whether the writes to a Compose service's `file` or `files` are disposable. `shoal apply` sets it. A change restarts nothing. Default: false.
+        pub scratch: bool,
         /// Mounts files that `shoal apply` has uploaded for a Compose project, as `/NAME@sha256:ID`. It needs `image`
         /// and `read_only`.
         pub bundle: Option<String>,

@@ -67,7 +67,7 @@ fn a_write_is_kept_or_fails_unless_the_copy_is_scratch() {
         ),
         (
             "[./conf:/t]\n  scale: 2\nx-shoal: {mounts: {./conf: files}}",
-            "source: null, read_only: null",
+            "source: null, read_only: null, scratch: true",
         ),
     ] {
         assert_has(
@@ -187,7 +187,7 @@ fn earlier_mounts_are_what_the_service_has() {
     );
     assert_has(
         &all[0],
-        "source: null, read_only: null, files: {a: {content: x}}",
+        "source: null, read_only: null, scratch: null, files: {a: {content: x}}",
     );
     assert_has(&all[1], "source: dir-data, files: null");
     assert_has(&all[2], "source: null, read_only: null, file: {content: x}");

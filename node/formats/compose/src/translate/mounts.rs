@@ -86,6 +86,19 @@ pub(super) fn translate(service: &mut Service<'_>, local: &Local) -> Option<()> 
     Some(())
 }
 
+/// Tells the writable copies that the file asks for from those of an earlier release, which can hold data.
+pub(super) fn mark_scratch(service: &mut Service<'_>) {
+    if service.context.keeps_mounts(service.name) {
+        return;
+    }
+    for volume in service.native.children("volumes") {
+        let is_copy = (volume.has("file") || volume.has("files")) && !volume.has("source");
+        if is_copy && !volume.is("read_only") {
+            volume.put("scratch", true);
+        }
+    }
+}
+
 /// The mounts by target, each with the service that declares it. Parents come before the paths below them.
 fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, Node)>> {
     let mut all = BTreeMap::<&str, _>::new();

@@ -8,6 +8,7 @@ mod mounts;
 mod origins;
 pub(crate) mod policies;
 mod restores;
+mod sandboxes;
 pub(crate) mod stale;
 pub(crate) mod writers;
 
@@ -103,5 +104,6 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     stale::compare(&both.after, out);
     origins::compare(&both.after, out);
     mounts::compare(both, out);
+    sandboxes::compare(both, out);
     restores::compare(both, out);
 }

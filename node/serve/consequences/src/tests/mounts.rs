@@ -205,3 +205,63 @@ fn a_path_keeps_its_subpath_and_the_volume_that_it_seeds() {
         assert_eq!(found, REPLACED[..usize::from(is_refused)], "{keys}");
     }
 }
+
+/// A Compose service with a secret, and a file with these keys.
+fn with_file(keys: &str) -> String {
+    let volume = format!("{{ path = '/rows', file.content = 'x', {keys} }}");
+    let keys = "image = 'i'\nenv.A = { secret = 'file' }\n";
+    service("db", &volume) + keys
+}
+
+#[test]
+fn no_command_discards_the_writable_copy_of_an_earlier_release() {
+    let restart = Change {
+        restarts: [id("/shop/db")].into(),
+        ..Change::default()
+    };
+    let rotation = Change {
+        secrets: [("/file".to_owned(), true)].into(),
+        ..Change::default()
+    };
+    for (keys, is_refused) in [
+        ("read_only = false", true),
+        ("read_only = true", false),
+        ("scratch = true", false),
+    ] {
+        let (mut cluster, text) = (Cluster::new(&["a", "b"]), with_file(keys));
+        cluster.apply(&text);
+        let home = cluster.agents_of("/shop/db").remove(0);
+        let drain = Change::of_agent(cluster.agent(&home), DRAIN);
+        let update = file(&format!("{text}env.B = '1'"));
+        for change in [&restart, &rotation, &drain, &update] {
+            let mut found = cluster.of(change);
+            found.retain(|it| it.starts_with("Refusal"));
+            let expected = ["Refusal VolumeReplaced /shop/db"];
+            assert_eq!(
+                found,
+                expected[..usize::from(is_refused)],
+                "{keys}: {change:?}"
+            );
+        }
+        assert!(cluster.plan(&text).is_empty(), "{keys}");
+    }
+}
+
+#[test]
+fn an_earlier_copy_becomes_a_volume_and_no_rollback_hides_that() {
+    let (copy, seed) = (
+        with_file("read_only = false"),
+        "source = 'pgdata', subpath = 'rows'",
+    );
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&copy);
+    assert!(
+        cluster
+            .plan(&with_file(&format!("{seed}, on_write = true")))
+            .is_empty()
+    );
+
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&with_file(seed));
+    assert_eq!(cluster.plan(&copy)[..1], REPLACED);
+}
