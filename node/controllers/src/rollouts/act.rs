@@ -9,6 +9,7 @@ use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
 use shoal_builtin::limits::RUNNING_DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
+use shoal_master::batch::Step;
 use shoal_master::{Answer, Refused, Request, State, View};
 use shoal_spec::export::is_same_job;
 use shoal_spec::read::{Kind, MultiSite, Rendered};
@@ -19,7 +20,7 @@ use shoal_workload::{KeyError, Workload};
 use super::controller::PortCheck;
 use super::decide::Outcome;
 use super::observe::{locking, matching};
-use super::record::Rollout;
+use super::record::{Hold, Rollout};
 
 /// A site's service or job, as the ledger stores it.
 #[derive(Debug)]
@@ -138,7 +139,13 @@ pub(super) fn awaits_override(
         .any(is_held)
 }
 
-pub(super) fn write_service(view: &View, app: CompiledService, ports: &impl PortCheck) -> Next {
+/// `hold` is the override that the site's record has noted. The write may end no other one.
+pub(super) fn write_service(
+    view: &View,
+    app: CompiledService,
+    hold: Option<Hold>,
+    ports: &impl PortCheck,
+) -> Next {
     let (services, changes) = (&view.state.services, [change_to(view, app)]);
     let [change] = &changes;
     if let Some((row, spec)) = services.service(&change.service).zip(change.wanted.spec()) {
@@ -153,28 +160,36 @@ pub(super) fn write_service(view: &View, app: CompiledService, ports: &impl Port
     if let Some(conflict) = ports.conflict(&view.state, &changes) {
         return Next::Done(Err(conflict));
     }
-    let [change] = changes;
-    change_service(&view.state, change)
+    let ([change], revision) = (changes, hold.map(|it| it.revision));
+    let guard = services.expect_override(&change.service, revision, view.state.level());
+    change_service(&view.state, change, guard)
 }
 
 /// Supersedes a deployment in progress, unless that also changes other services.
-fn change_service(state: &State, change: ServiceChange) -> Next {
+fn change_service(state: &State, change: ServiceChange, guard: Option<ServicesCommand>) -> Next {
     let others = match locking(&state.services, &change.service) {
         Some((_, deployment)) if deployment.before.len() == 1 => Others::Cancel,
         Some(_) => return Next::Wait,
         None => Others::Respect,
     };
-    Next::Ask(Box::new(Request::ChangeServices(ServicesCommand::Change {
+    let command = ServicesCommand::Change {
         changes: vec![change],
         groups: Vec::new(),
         others,
-    })))
+    };
+    Next::Ask(Box::new(match guard {
+        Some(guard) => Request::Batch(vec![Step::Services(guard), Step::Services(command)]),
+        None => Request::ChangeServices(command),
+    }))
 }
 
 /// `None` means that the next round should try again.
 pub(super) fn outcome(answer: Answer) -> Option<Outcome> {
     if let Answer::Deployed(deployed) = &answer {
         return Some(Ok(deployed.version.as_nanos()));
+    }
+    if let Answer::Batch(all) = &answer {
+        return all.first().map(|it| Ok(it.version.as_nanos()));
     }
     let Answer::Refused(refused) = answer else {
         return Some(Ok(0));
@@ -201,7 +216,7 @@ pub(super) fn remove(state: &State, kind: Kind, member: &str) -> Next {
                     Wanted::stopping_at(state.level(), &it.spec)
                 }),
             };
-            change_service(state, change)
+            change_service(state, change, None)
         }
         (Kind::Job, _, Ok(job)) => {
             Next::Ask(Box::new(Request::ChangeJobs(JobsCommand::Remove(job))))
@@ -257,6 +272,32 @@ impl Pull {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_follows_its_guard_in_one_batch_and_is_retried_if_that_fails() {
+        let service = ServiceId::new("/till").unwrap();
+        let guard = ServicesCommand::ExpectOverride(service.clone(), None);
+        let change = ServiceChange {
+            service: service.clone(),
+            known: None,
+            wanted: Wanted::Restart,
+        };
+        let view = crate::machine::tests::view(1);
+        let Next::Ask(request) = change_service(&view.state, change, Some(guard.clone())) else {
+            panic!("nothing locks the service")
+        };
+        let Request::Batch(steps) = *request else {
+            panic!("it is no batch")
+        };
+        assert_eq!((steps.len(), &steps[0]), (2, &Step::Services(guard)));
+        let refused = Refused::Service(ServiceRefusal::Changed(service));
+        assert_eq!(outcome(Answer::Refused(refused)), None);
+        let deployed = shoal_api::service::Deployed {
+            deployment: shoal_api::service::DeploymentId(1),
+            version: Timestamp::from_nanos(7),
+        };
+        assert_eq!(outcome(Answer::Batch(vec![deployed])), Some(Ok(7)));
+    }
 
     #[test]
     fn only_the_limit_of_running_deployments_is_retried() {

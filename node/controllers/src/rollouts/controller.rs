@@ -217,7 +217,10 @@ impl<P: PortCheck> Rollouts<P> {
                 {
                     Next::Wait
                 }
-                Member::Service(app) => act::write_service(&round.view, *app, &self.ports),
+                Member::Service(app) => {
+                    let hold = rollout.sites.get(site).and_then(|it| it.hold);
+                    act::write_service(&round.view, *app, hold, &self.ports)
+                }
                 Member::Job(job) => act::write_job(state, *job, round.calendar),
             });
         }

@@ -115,7 +115,11 @@ pub(super) fn sites(
                     .then(|| blocking(&state.services, &member))
                     .flatten(),
                 overridden: (target.kind == Kind::Service)
-                    .then(|| overridden(&state.services, &member))
+                    .then(|| {
+                        state
+                            .services
+                            .override_revision(&ServiceId::new(&member).ok()?)
+                    })
                     .flatten(),
                 health: match (written, target.kind) {
                     (None, _) => Health::Unproven,
@@ -129,13 +133,6 @@ pub(super) fn sites(
         });
     }
     all
-}
-
-/// An override from before format level 6 covers no queued version.
-fn overridden(services: &Services, member: &str) -> Option<i64> {
-    let row = services.service(&ServiceId::new(member).ok()?)?;
-    let known = services.unsuperseded_override(row.number)?;
-    (known.through != 0).then_some(known.revision)
 }
 
 fn predates_restore(services: &Services, member: &str) -> bool {

@@ -91,6 +91,8 @@ pub enum ServicesCommand {
     DiscardStopped(ServiceId),
     /// Records the volumes that an agent has and a restored ledger lacks. It cannot be part of a batch.
     AdoptVolumes(shoal_ledger::Proto<super::FoundVolumes>),
+    /// Changes nothing. It refuses its batch if a local override with another revision is in force. From level 6.
+    ExpectOverride(ServiceId, Option<i64>),
 }
 
 /// A requested change to one service.

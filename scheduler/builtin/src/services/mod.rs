@@ -291,6 +291,7 @@ impl Services {
             ServicesCommand::Transfer(it) => self.apply_transfer(it.0, now, out)?,
             ServicesCommand::AdoptGenerations(it) => self.adopt_generations(it.0, now, out),
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
+            ServicesCommand::ExpectOverride(id, revision) => self.check_override(id, revision)?,
             ServicesCommand::Attribute(it) => self.definitions.attribute(&it.0),
             ServicesCommand::Verified(it) => self.verified(it.0, now, out),
             ServicesCommand::Outage(it) => self.apply_outage(&it, *now),

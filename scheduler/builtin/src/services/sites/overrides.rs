@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use shoal_api::overrides::{Action, Override};
-use shoal_api::{Feature, FormatLevel, Instant, ServiceId, Timestamp};
+use shoal_api::{Feature, FormatLevel, Instant, ServiceId, ServiceRefusal, Timestamp};
 use shoal_ledger::Proto;
 
 use crate::limits::SERVICE_VERSIONS;
@@ -99,6 +99,36 @@ impl Services {
         known
             .governs(self.definitions.release_of(id, row.configured))
             .then_some(known)
+    }
+
+    /// The revision of the override that the next release would end. One from before level 6 outlasts no queued change.
+    pub fn override_revision(&self, id: &ServiceId) -> Option<i64> {
+        let known = self.unsuperseded_override(self.service(id)?.number)?;
+        (known.through != 0).then_some(known.revision)
+    }
+
+    /// The command that must precede a queued change of a site service in its batch. `revision` is the override that
+    /// the change may end. Another one can be recorded between the proposer's read and its write.
+    pub fn expect_override(
+        &self,
+        id: &ServiceId,
+        revision: Option<i64>,
+        level: FormatLevel,
+    ) -> Option<ServicesCommand> {
+        self.service(id)?.spec.site()?;
+        (level.supports(Feature::RecordedOverrides))
+            .then(|| ServicesCommand::ExpectOverride(id.clone(), revision))
+    }
+
+    pub(crate) fn check_override(
+        &self,
+        id: ServiceId,
+        expected: Option<i64>,
+    ) -> Result<(), ServiceRefusal> {
+        match self.override_revision(&id) {
+            Some(revision) if Some(revision) != expected => Err(ServiceRefusal::Changed(id)),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Whether its site has suspended a service.
@@ -315,6 +345,25 @@ mod tests {
             change(&mut world, Wanted::Spec(Box::new(release(5))));
             assert_eq!(world.services.unsuperseded_override(number), None);
         }
+    }
+
+    #[test]
+    fn a_queued_change_is_refused_if_an_override_was_recorded_after_its_read() {
+        let (mut world, till) = (updating(release(1)), id("/till"));
+        let guard = |world: &World, level| {
+            let services = &world.services;
+            services.expect_override(&till, services.override_revision(&till), level)
+        };
+        assert_eq!(guard(&world, FormatLevel(5)), None);
+        let early = guard(&world, FormatLevel::NEWEST).unwrap();
+        world.apply(early.clone()).unwrap();
+        report(&mut world, Action::Suspend);
+        assert_eq!(
+            world.apply(early).err(),
+            Some(ServiceRefusal::Changed(till.clone()))
+        );
+        let informed = guard(&world, FormatLevel::NEWEST).unwrap();
+        world.apply(informed).unwrap();
     }
 
     #[test]

@@ -153,6 +153,7 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
             Feature::Rules6.level()
         }
         ServicesCommand::Override(_) => Feature::Overrides.level(),
+        ServicesCommand::ExpectOverride(..) => Feature::RecordedOverrides.level(),
         ServicesCommand::Attribute(it) if it.0.label.is_some() => Feature::ApplySets.level(),
         ServicesCommand::Attribute(_) => Feature::ReleaseAuthors.level(),
         ServicesCommand::Verified(_) => Feature::UpdateProbes.level(),

@@ -68,6 +68,7 @@ pub(crate) fn may_add_system_service(command: &ServicesCommand) -> bool {
         | ServicesCommand::DiscardStopped(_)
         | ServicesCommand::AdoptVolumes(_)
         | ServicesCommand::Override(_)
+        | ServicesCommand::ExpectOverride(..)
         | ServicesCommand::AdoptGenerations(_)
         | ServicesCommand::Verified(_)
         | ServicesCommand::Outage(_)
