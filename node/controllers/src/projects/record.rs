@@ -134,6 +134,9 @@ pub struct Change {
     /// Why a volume is kept, or else why its change failed.
     #[prost(string, optional, tag = "13")]
     pub message: Option<String>,
+    /// The revisions of the local overrides that the request saw. It may end only those. From format level 6.
+    #[prost(int64, repeated, tag = "14")]
+    pub overrides: Vec<i64>,
 }
 
 impl Change {

@@ -28,6 +28,8 @@ pub enum Obstacle {
     Locked(ServiceId, DeploymentId),
     /// Another request has changed the object with this name.
     Changed(String),
+    /// The masters have recorded a local override of this service since the request.
+    Overridden(ServiceId),
     /// A task of a removed service may still write to this volume.
     InUse(String),
     /// The stored commands cannot be decoded.
@@ -41,6 +43,10 @@ impl fmt::Display for Obstacle {
                 write!(f, "service {id} is locked by deployment {deployment}")
             }
             Obstacle::Changed(name) => write!(f, "another request has changed {name}"),
+            Obstacle::Overridden(id) => write!(
+                f,
+                "{id} was suspended or rolled back in its site; to end that override, repeat the command"
+            ),
             Obstacle::InUse(name) => write!(
                 f,
                 "a task of a removed service still uses the volume {name}; retry when it has stopped"
@@ -61,6 +67,11 @@ pub fn start(
     writes: &mut Transaction,
 ) -> Result<Vec<Step>, Obstacle> {
     let (state, position) = (&*view.state, operation.started());
+    if position == 0 {
+        for change in operation.stages.iter_mut().flat_map(|it| &mut it.changes) {
+            change.overrides = overrides(state, change);
+        }
+    }
     let stage = &mut operation.stages[position];
     if let Some(name) = still_written(state, &stage.inherited) {
         return Err(Obstacle::InUse(name));
@@ -72,7 +83,10 @@ pub fn start(
             check_job(state, change)?;
         }
     }
-    let mut steps = Vec::new();
+    let mut steps = match position {
+        0 => Vec::new(),
+        _ => guard_overrides(state, stage)?,
+    };
     for mut step in stage.take_steps().ok_or(Obstacle::Unreadable)? {
         if refresh(state, &mut step, stage)? {
             steps.push(step);
@@ -96,6 +110,33 @@ pub fn start(
     }
     if operation.remaining().next().is_none() && position + 1 == operation.stages.len() {
         operation.end(view, operations::State::Finished);
+    }
+    Ok(steps)
+}
+
+/// The revisions of the local overrides that are in force for an object.
+fn overrides(state: &State, change: &Change) -> Vec<i64> {
+    if change.has_sites {
+        let rollout = state.records.get::<Rollout>(&change.name);
+        let sites = rollout.into_iter().flat_map(|it| it.sites.into_values());
+        return sites.filter_map(|it| Some(it.hold?.revision)).collect();
+    }
+    Vec::from_iter((change.service()).and_then(|id| state.services.override_revision(&id)))
+}
+
+/// The commands that keep a queued stage from ending an override that its request did not see.
+fn guard_overrides(state: &State, stage: &Stage) -> Result<Vec<Step>, Obstacle> {
+    let (services, mut steps) = (&state.services, Vec::new());
+    let is_release =
+        |it: &&Change| !it.is_unchanged && matches!(it.action(), Action::Write | Action::Rollback);
+    for change in stage.changes.iter().filter(is_release) {
+        let Some(id) = change.service() else { continue };
+        let revision = services.override_revision(&id);
+        if revision.is_some_and(|it| !change.overrides.contains(&it)) {
+            return Err(Obstacle::Overridden(id));
+        }
+        let guard = services.expect_override(&id, revision, state.level());
+        steps.extend(guard.map(Step::Services));
     }
     Ok(steps)
 }
@@ -149,6 +190,10 @@ fn write_rollout(
         (Action::Write | Action::Restart | Action::Scale | Action::Rollback, _) => {
             let definition = String::from_utf8(std::mem::take(&mut change.payload).into());
             rollout.define(definition.map_err(|_| Obstacle::Unreadable)?);
+            let holds = rollout.sites.values_mut().filter_map(|it| it.hold.as_mut());
+            for hold in holds.filter(|it| !change.overrides.contains(&it.revision)) {
+                hold.version = rollout.target.number;
+            }
         }
     }
     writes.put(&change.name, &rollout);

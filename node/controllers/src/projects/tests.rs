@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
+use shoal_api::overrides::{self, Override};
 use shoal_api::{Instant, ServiceId, Timestamp};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Cancel, Moment, Others, ServiceChange, Wanted};
@@ -17,7 +18,7 @@ use shoal_spec::operations::{Action, Kind, State, Verb};
 use super::record::{Change, Operation, Stage};
 use super::*;
 use crate::limits::FAILED_OPERATION_KEEP;
-use crate::rollouts::record::Rollout;
+use crate::rollouts::record::{Hold, Rollout};
 use crate::{Controller, Round};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -344,4 +345,62 @@ fn edited_files_precede_the_definitions_and_leave_the_ledger() {
         );
         assert!(operation.stages[0].changes[0].payload.is_empty());
     }
+}
+
+#[test]
+fn a_later_stage_ends_only_an_override_that_its_request_saw() {
+    for (is_seen, wanted) in [(true, (State::Finished, 2)), (false, (State::Failed, 1))] {
+        let mut world = World::new();
+        let blank = Override {
+            service: id("web").to_string(),
+            ..Override::default()
+        };
+        let local = blank.after(
+            overrides::Action::Suspend,
+            1,
+            "root",
+            Timestamp::from_nanos(1),
+        );
+        let record = vec![Step::Services(ServicesCommand::Override(Proto(local)))];
+        if is_seen {
+            world.commit(record.clone());
+        }
+        world.begin(
+            vec![world.stage("db", "two", 0), world.stage("web", "two", 0)],
+            |_| {},
+        );
+        world.commit(record);
+        let state = world.round(Duration::ZERO).unwrap().state();
+        assert_eq!((state, world.versions("web")), wanted);
+        let left = world.view.state.services.override_revision(&id("web"));
+        assert_eq!(left.is_none(), is_seen);
+    }
+}
+
+#[test]
+fn a_later_stage_skips_the_sites_that_were_overridden_after_its_request() {
+    let (mut world, mut rollout) = (World::new(), Rollout::default());
+    rollout.define("{}".to_owned());
+    let mut hold = |world: &mut World, site: &str, revision: i64| {
+        let own = rollout.sites.entry(site.to_owned()).or_default();
+        own.hold = Some(Hold {
+            revision,
+            version: 1,
+        });
+        let mut writes = Transaction::new(&world.view.state.records);
+        writes.put("/p/till", &rollout);
+        world.commit(vec![Step::Records(Proto(writes))]);
+    };
+    let mut change = Change::new(Kind::Service, "/p/till", Action::Write);
+    (change.has_sites, change.known, change.payload) = (true, 1, "{}".into());
+    let mut stage = Stage::default();
+    stage.changes.push(change);
+    hold(&mut world, "early", 7);
+    world.begin(vec![world.stage("db", "two", 0), stage], |_| {});
+    hold(&mut world, "late", 8);
+    world.round(Duration::ZERO);
+    let rollout: Rollout = world.view.state.records.get("/p/till").unwrap();
+    assert_eq!(rollout.target.number, 2);
+    let held = ["early", "late"].map(|it| rollout.sites[it].is_held(2));
+    assert_eq!(held, [false, true]);
 }

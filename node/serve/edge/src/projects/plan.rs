@@ -422,9 +422,10 @@ fn unknown(name: &str) -> Box<Reply> {
 pub(super) fn refusal(obstacle: &Obstacle) -> Box<Reply> {
     let (code, hint) = match obstacle {
         Obstacle::Locked(..) => (ErrorCode::Locked, LOCKED_HINT),
-        Obstacle::Changed(_) | Obstacle::InUse(_) | Obstacle::Unreadable => {
-            (ErrorCode::Conflict, "")
-        }
+        Obstacle::Changed(_)
+        | Obstacle::Overridden(_)
+        | Obstacle::InUse(_)
+        | Obstacle::Unreadable => (ErrorCode::Conflict, ""),
     };
     Box::new(reply::coded(
         code,
