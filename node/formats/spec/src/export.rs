@@ -294,7 +294,12 @@ fn keep_marathon_fields(
 /// Whether two jobs have the same native form. If so, applying the native job `new` must not write anything: a write
 /// would restart a schedule that counts its runs, and drop the fields of `old` that have no native key.
 pub fn is_same_job(old: &JobSpec, new: &JobSpec) -> bool {
-    job(old).native == job(new).native
+    let (mut before, after) = (job(old).native, job(new).native);
+    // A job in Chronos' format always names its delivery, which `new` may have by default.
+    if Job::stored(&old.definition).is_none() && old.delivery == new.delivery {
+        before.delivery = after.delivery;
+    }
+    before == after
 }
 
 #[cfg(test)]

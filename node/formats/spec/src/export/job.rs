@@ -160,7 +160,7 @@ fn policies(spec: &JobSpec, job: &mut Job) {
         parsed::Overlap::Allow => Some(Overlap::Allow),
     };
     job.delivery = match spec.delivery {
-        parsed::Delivery::Once => None,
+        parsed::Delivery::Once => Some(Delivery::Once),
         parsed::Delivery::AtMostOnce => Some(Delivery::AtMostOnce),
         parsed::Delivery::AtLeastOnce => Some(Delivery::AtLeastOnce),
         parsed::Delivery::Local if job.site.is_some() => None,

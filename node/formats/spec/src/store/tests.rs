@@ -652,6 +652,23 @@ fn a_native_job_starts_twice_only_if_it_asks_for_that() {
 }
 
 #[test]
+fn a_native_file_keeps_the_delivery_of_a_chronos_job_only_if_it_names_it() {
+    let plain: Job = toml::from_str("command = 'x'\nschedule = '0 3 * * *'").unwrap();
+    let given = shoal_chronos::render("a", &plain);
+    let old = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT)
+        .unwrap()
+        .spec;
+    let is_unchanged = |native: &Job, level| {
+        export::is_same_job(&old, &job("a", native, level, VALIDATED_AT).unwrap().spec)
+    };
+    assert!(!is_unchanged(&plain, FormatLevel::NEWEST));
+    assert!(is_unchanged(&plain, FormatLevel(5)));
+    let exported = export::job(&old).native;
+    assert_eq!(exported.delivery, Some(crate::model::Delivery::Once));
+    assert!(is_unchanged(&exported, FormatLevel::NEWEST));
+}
+
+#[test]
 fn a_file_enables_only_a_job_that_a_file_has_disabled() {
     use shoal_builtin::jobs::{JobWrite, Jobs, JobsCommand, Past, WriteMode};
 
