@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use shoal_api::{AgentId, NodeId, ServiceId};
+use shoal_builtin::JobsCommand;
 use shoal_builtin::services::transfers::{self, Subject};
 use shoal_master::drains::{
     self, DrainCommand, DrainOptions, VolumeStep, progress, volume_step, volumes_on,
 };
 use shoal_master::{Request, State, jobs_framework, runs_framework};
-use shoal_offers::AgentOrder;
+use shoal_offers::{AgentOrder, TaskRow};
 
 use super::record::{Harm, Phase};
 use super::turn::Step;
@@ -42,6 +43,11 @@ fn failover_volumes(state: &State, agent: AgentId) -> Vec<Subject> {
     Vec::from_iter(BTreeSet::from_iter(groups))
 }
 
+/// Whether a task holds a job that the agent schedules. The ledger does not know whether it has an active run.
+fn is_pin(task: &TaskRow) -> bool {
+    task.assignment.spec.local_job().is_some()
+}
+
 impl<F: Forecast> Step<'_, F> {
     pub fn drain(&mut self, node: &Node) {
         // After a change of leader, agents need a moment to reconnect.
@@ -54,7 +60,7 @@ impl<F: Forecast> Step<'_, F> {
         }
         let state = &*self.view.state;
         let agent = state.offers.agent_of(node.id);
-        match agent.map_or(Ok(()), |it| self.empty(node.id, it)) {
+        match agent.map_or(Ok(()), |it| self.empty(node, it)) {
             Ok(()) => self.enter(Phase::Rebooting, ""),
             Err(Hold::Fail(why)) => self.fail(&why),
             Err(Hold::Wait(why)) => {
@@ -69,7 +75,7 @@ impl<F: Forecast> Step<'_, F> {
         }
     }
 
-    fn empty(&mut self, node: NodeId, agent: AgentId) -> Result<(), Hold> {
+    fn empty(&mut self, node: &Node, agent: AgentId) -> Result<(), Hold> {
         let state = &*self.view.state;
         if state.offers.orders(agent).is_none() {
             // An operator has undone the drain that the machine had before its turn.
@@ -84,14 +90,8 @@ impl<F: Forecast> Step<'_, F> {
         staying
             .iter()
             .try_for_each(|it| self.move_volumes(agent, it))?;
-        let runs = [jobs_framework(), runs_framework()];
-        if let Some(run) = state
-            .offers
-            .held_on(agent)
-            .find(|it| runs.contains(&it.key.framework))
-            && self.elapsed() < REBOOT_RUNS
-        {
-            return Err(Hold::Wait(format!("waiting for the run {}", run.key.task)));
+        if self.elapsed() < REBOOT_RUNS {
+            self.await_runs(node, agent)?;
         }
         if let Some(id) = self.last_healthy(agent) {
             return Err(Hold::Wait(format!(
@@ -101,7 +101,24 @@ impl<F: Forecast> Step<'_, F> {
         self.migrate(agent, !staying.is_empty())?;
         staying
             .into_iter()
-            .try_for_each(|it| self.snapshot(node, it))
+            .try_for_each(|it| self.snapshot(node.id, it))
+    }
+
+    /// Waits for the runs on an agent. Its pins are stopped, so that only those with an active run remain.
+    fn await_runs(&mut self, node: &Node, agent: AgentId) -> Result<(), Hold> {
+        let state = &*self.view.state;
+        // The only machine of a site keeps its jobs, because it may boot without an uplink.
+        let is_neighbour = |it: &Node| it.id != node.id && it.site == node.site;
+        let keeps_pins = node.site.is_some() && !self.nodes.iter().any(is_neighbour);
+        for order in state.jobs.unpin_all(agent).filter(|_| !keeps_pins) {
+            self.request(Request::ChangeJobs(JobsCommand::Pin(order)));
+        }
+        let runs = [jobs_framework(), runs_framework()];
+        let mut tasks = state.offers.held_on(agent);
+        match tasks.find(|it| runs.contains(&it.key.framework) && !(keeps_pins && is_pin(it.row))) {
+            Some(run) => Err(Hold::Wait(format!("waiting for the run {}", run.key.task))),
+            None => Ok(()),
+        }
     }
 
     /// A service whose healthy instances are all on this agent, and that has an instance here that
@@ -168,9 +185,11 @@ impl<F: Forecast> Step<'_, F> {
             Request::Drain(DrainCommand::Start(agent, options))
         };
         let stopping = || Hold::Wait("stopping its tasks".to_owned());
+        // The run of a stopped pin has had its time, and ends with the machine.
+        let is_awaited = |task: &TaskRow| task.holds() && !is_pin(task);
         if state.offers.drain_state(agent).is_some() {
             // A stopped task keeps its row until its framework acknowledges the stop, which may never happen.
-            let runs = state.offers.held_on(agent).any(|it| it.row.holds());
+            let runs = state.offers.held_on(agent).any(|it| is_awaited(it.row));
             return if runs { Err(stopping()) } else { Ok(()) };
         }
         let Some(drain) = state.drains.get(agent) else {
@@ -197,7 +216,7 @@ impl<F: Forecast> Step<'_, F> {
         let is_stopping = state
             .offers
             .tasks_of_agent(agent)
-            .any(|it| it.row.holds() && it.row.kill.is_some());
+            .any(|it| is_awaited(it.row) && it.row.kill.is_some());
         if stops_all || is_stopping {
             Err(stopping())
         } else {

@@ -239,6 +239,20 @@ impl Jobs {
         })
     }
 
+    /// The orders that take all local jobs off an agent. A pin ends at once, or with its active run.
+    pub fn unpin_all(&self, agent: AgentId) -> impl Iterator<Item = PinOrder> {
+        self.locals().filter_map(move |job| {
+            let run = self.pins.get(&(job, agent))?.run?;
+            self.runs.get(&run)?.pin.filter(|pin| !pin.ends)?;
+            Some(PinOrder {
+                job,
+                beginning: self.numbered(job)?.1.beginning,
+                on: Vec::new(),
+                off: vec![(agent, Some(run))],
+            })
+        })
+    }
+
     /// Whether the job is disabled, or all jobs are paused.
     pub(super) fn is_suspended(&self, row: &JobRow) -> bool {
         row.spec.switch == Switch::Off || self.is_paused()

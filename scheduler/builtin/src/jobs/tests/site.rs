@@ -99,6 +99,19 @@ fn holders_move_only_when_one_is_lost_and_another_agent_is_free() {
 }
 
 #[test]
+fn an_agent_that_is_emptied_loses_only_its_own_pin() {
+    let mut world = World::new();
+    world.set_site_job(0);
+    let mut pins = world.holders(3, &[]);
+    for order in Vec::from_iter(world.jobs.unpin_all(agent(2))) {
+        world.apply(JobsCommand::Pin(order)).unwrap();
+    }
+    assert_eq!(world.jobs.unpin_all(agent(2)).count(), 0);
+    pins.remove(&agent(2)).unwrap();
+    assert_eq!(world.holders(3, &[]), pins);
+}
+
+#[test]
 fn a_new_definition_returns_to_the_same_holders() {
     let mut world = World::new();
     world.set_site_job(0);
