@@ -1,7 +1,10 @@
 //! Finds the rollouts that will wait for room, although an agent could run their instances.
 
-use shoal_api::ServiceSpec;
+use std::collections::BTreeSet;
+
 use shoal_api::network::Outside;
+use shoal_api::{AgentId, ServiceSpec};
+use shoal_master::State;
 use shoal_v1::placement::{Shortfall, Unplaced};
 use shoal_v1::warning::{Code, Warning};
 
@@ -49,9 +52,19 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         }
     }
     if needs_trial {
-        let unplaced = forecast(state, Cluster::of(state), changes).unplaced;
+        let cluster = Cluster::of(state).reconnected(&dark_agents(state, &changes));
+        let unplaced = forecast(state, cluster, changes).unplaced;
         out.extend(unplaced.iter().filter_map(|it| finding(both, it)));
     }
+}
+
+/// The members of the dark sites that the changes are for. Such a site receives a change when it returns.
+fn dark_agents(state: &State, changes: &Changes<'_>) -> BTreeSet<AgentId> {
+    let policies = changes.services.iter().filter_map(|it| it.spec.site());
+    let named = BTreeSet::from_iter(policies.map(|it| &it.site));
+    let sites = (!named.is_empty()).then(|| state.sites());
+    let dark = (sites.into_iter().flatten()).filter(|it| named.contains(&it.0) && it.1.is_dark());
+    dark.flat_map(|it| it.1.members).map(|it| it.0).collect()
 }
 
 /// Whether an update stops an instance with data, and only then finds no room for its replacement.
@@ -79,7 +92,6 @@ fn stops_database(both: &Comparison<'_>, unplaced: &Unplaced) -> bool {
 
 fn finding(both: &Comparison<'_>, unplaced: &Unplaced) -> Option<Warning> {
     let (id, why) = (&unplaced.name, reasons(&unplaced.placement));
-    // A dark site receives the change when it returns.
     let mut kinds = unplaced.placement.reasons.iter().map(|it| it.kind.as_str());
     if unplaced.may_preempt || kinds.all(|it| IRRELEVANT.contains(&it)) {
         return None;

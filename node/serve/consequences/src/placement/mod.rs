@@ -94,6 +94,18 @@ impl<'a> Cluster<'a> {
         self
     }
 
+    /// The same cluster after these agents have reconnected.
+    pub(crate) fn reconnected(mut self, agents: &BTreeSet<AgentId>) -> Cluster<'a> {
+        for agent in &mut self.agents {
+            if agents.contains(&agent.target.agent) {
+                agent
+                    .unavailable
+                    .take_if(|it| *it == Unavailable::Disconnected);
+            }
+        }
+        self
+    }
+
     /// Lets reasons name agents, for a caller that may list them.
     pub fn naming_agents(self) -> Cluster<'a> {
         Cluster {

@@ -101,7 +101,9 @@ pub fn forecast(state: &State, cluster: Cluster<'_>, mut changes: Changes<'_>) -
 fn placed(state: &State, row: &ServiceRow) -> Vec<(InstanceId, AgentId)> {
     let all = state.services.instances_of(row.number);
     let all = all.filter_map(|(id, one)| Some((id, one.placed()?)));
-    let staying = all.filter(|(_, placed)| placed.fate == Fate::Stays && placed.lost.is_none());
+    // The instances of a dark site most likely still run.
+    let is_dark = state.services.sites.is_dark(row.number);
+    let staying = all.filter(|(_, it)| it.fate == Fate::Stays && (is_dark || it.lost.is_none()));
     staying.map(|(id, placed)| (id, placed.agent)).collect()
 }
 

@@ -102,6 +102,22 @@ fn a_rollout_that_will_wait_for_room_is_reported() {
 }
 
 #[test]
+fn an_update_of_a_dark_site_is_judged_as_if_the_site_had_returned() {
+    let till = |keys: &str| service("till", &format!("site = 'shop'\n{keys}"));
+    let mut cluster = Cluster::new(&["a site:shop", "b"]);
+    cluster.apply(&till("cpus = 1"));
+    let conn = cluster.agents.remove("a").unwrap();
+    cluster.step(shoal_master::Input::SessionClosed(conn));
+    cluster.run(1);
+    assert!(cluster.master.state().sites()["shop"].is_dark());
+    assert_eq!(cluster.plan(&till("cpus = 2")), [""; 0]);
+    assert_eq!(
+        cluster.plan(&till("cpus = 3.5")),
+        ["Warning CannotStart /till"]
+    );
+}
+
+#[test]
 fn a_missing_secret_is_reported_for_new_users_and_for_rollbacks() {
     let web = |secret: &str| service("web", &format!("env.KEY.secret = '{secret}'"));
     let mut cluster = Cluster::new(&["a"]);
