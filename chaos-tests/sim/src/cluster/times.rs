@@ -293,3 +293,66 @@ impl Cluster {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::job::Delivery;
+
+    use super::*;
+    use crate::disk::Loss;
+
+    /// When the machine that died starts again, after the due time.
+    const RETURNS: Duration = Duration::from_secs(8);
+
+    /// How late each process of an `at-most-once` run starts, if this machine dies 100 ms before the run is due.
+    fn delays(victim: Host) -> Vec<Duration> {
+        let terms = Terms {
+            nemesis: Nemesis::Nothing,
+            adds: Duration::ZERO,
+            ..Terms::SHORT
+        };
+        let times = Times::new(terms, &Prng::new(1));
+        let mut world = Cluster::build(1, Vec::new(), None, (Some(times), None, None));
+        let added = Instant::ZERO + Duration::from_secs(20);
+        world.run_until(added);
+        let wall = world.hosts.calendar(DESK, added);
+        let mut command = world.times.as_mut().unwrap().next(wall);
+        let JobsCommand::Set { spec, next, .. } = &mut command else {
+            unreachable!("a client only adds jobs")
+        };
+        spec.delivery = Delivery::AtMostOnce;
+        let due = next.unwrap();
+        let after = |from: Timestamp, to: Timestamp| {
+            Duration::from_nanos(u64::try_from(to.as_nanos() - from.as_nanos()).unwrap_or(0))
+        };
+        let (wait, leader) = (after(wall, due), world.leader().unwrap());
+        world.ordered(leader, Order::Jobs(command));
+        world.run_until(added + (wait - Duration::from_millis(100)));
+        world.crash(victim, Death::Machine, Loss::UnderWay);
+        world
+            .queue
+            .push(added + wait + RETURNS, Event::Start { host: victim });
+        // The job's next time is at least 16 s after its first.
+        world.run_until(added + wait + Duration::from_secs(15));
+        assert_eq!(world.watch.violation(), None);
+        let runs = world.times.take().unwrap().runs.into_values();
+        runs.map(|it| after(due, it.start)).collect()
+    }
+
+    #[test]
+    fn a_run_starts_once_elsewhere_if_its_machine_dies_just_before_it_is_due() {
+        let mut longest = Duration::ZERO;
+        for victim in (MASTERS..MASTERS + AGENTS).map(Host) {
+            let delays = delays(victim);
+            assert!(
+                matches!(delays[..], [delay] if delay < RETURNS),
+                "{victim:?}: {delays:?}"
+            );
+            longest = longest.max(delays[0]);
+        }
+        assert!(
+            longest > Duration::from_millis(500),
+            "no run has waited for the probe of a dead machine"
+        );
+    }
+}
