@@ -23,6 +23,8 @@ pub struct Change {
     pub services: BTreeMap<ServiceId, Option<Arc<ServiceSpec>>>,
     /// The services whose instances are replaced, although their definitions stay.
     pub restarts: BTreeSet<ServiceId>,
+    /// The services whose instances stop, and start on another agent with their volumes.
+    pub moves: BTreeSet<ServiceId>,
     /// The new definition of each job, or `None` for a removal.
     pub jobs: BTreeMap<JobName, Option<(JobSpec, Vec<Demand>)>>,
     /// The demands of each lane that is written.

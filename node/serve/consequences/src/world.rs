@@ -373,7 +373,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// The visible services whose instances the change stops to start others: by an update, a rollback, a restart, a
-    /// suspension, a new version of a secret, or the departure of a connected agent.
+    /// suspension, a new version of a secret, a move of their volumes, or the departure of a connected agent.
     pub fn replacements(&self) -> Vec<Edit<'a>> {
         let world = &self.after;
         let stops =
@@ -391,7 +391,8 @@ impl<'a> Comparison<'a> {
             .outlooks
             .iter()
             .filter(|it| it.1.from.iter().any(is_ordered));
-        ids.extend(departing.map(|it| Id::Service(it.0.clone())));
+        let moving = departing.map(|it| it.0).chain(&world.change.moves);
+        ids.extend(moving.cloned().map(Id::Service));
         let all = ids.into_iter().filter_map(|id| {
             Some(Edit {
                 old: Some(self.before.get(&id).filter(|it| self.before.sees(it))?),

@@ -181,8 +181,8 @@ impl Operation {
 
     /// Adds the parameter for consents, if a consequence can refuse it.
     pub(super) fn with_consents(self) -> Operation {
-        match self.is_reviewed() || ["plan", "secrets/{secret}/set"].contains(&self.route.as_str())
-        {
+        let others = ["plan", "secrets/{secret}/set", "volumes/move"];
+        match self.is_reviewed() || others.contains(&self.route.as_str()) {
             true => self.query::<Vec<String>>(
                 ACCEPT,
                 "Consent to a harm that would refuse the change, as `CODE:OBJECT`.",

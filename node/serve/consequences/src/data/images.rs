@@ -61,7 +61,8 @@ fn unmounted(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
 fn erased(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
     let (id, before, after) = edit.update()?;
     let has_docker_rules = before.main_settings().docker_rules;
-    let moves = world.outlooks.get(id).is_some_and(|it| it.is_replaced);
+    let moves =
+        world.change.moves.contains(id) || world.outlooks.get(id).is_some_and(|it| it.is_replaced);
     let keeps_layer = has_docker_rules && before.config == after.config && !moves;
     if keeps_layer
         || !is_single(before)

@@ -289,7 +289,7 @@ fn neither_a_restart_nor_a_rollback_erases_the_volume_of_an_image() {
 }
 
 #[test]
-fn neither_a_secret_nor_a_drain_nor_a_suspension_erases_the_volume_of_an_image() {
+fn no_secret_drain_suspension_or_move_erases_the_volume_of_an_image() {
     let db = "[service.db]\nimage = 'db'\nenv.A = { secret = 'file' }\n";
     let rotation = |name: &str| Change {
         secrets: [(name.to_owned(), true)].into(),
@@ -303,6 +303,11 @@ fn neither_a_secret_nor_a_drain_nor_a_suspension_erases_the_volume_of_an_image()
     assert!(cluster.of(&rotation("/other")).is_empty());
     assert_eq!(cluster.without(&home, DRAIN)[0], refused);
     assert_eq!(cluster.plan(&format!("{db}instances = 0"))[0], refused);
+    let transfer = Change {
+        moves: [id("/db")].into(),
+        ..Change::default()
+    };
+    assert_eq!(cluster.of(&transfer), [refused]);
     let lost = cluster.without(&home, Exit::Outage);
     assert!(lost.iter().all(|it| it != refused), "{lost:?}");
 }

@@ -12,6 +12,7 @@ use crate::limits::{TRANSFER_OUTAGE, TRANSFER_POLL};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say};
 use crate::response::{parse, to_json};
+use crate::review::Accept;
 
 /// `shoal volumes move`.
 #[derive(Clone, Debug, Args)]
@@ -26,6 +27,8 @@ pub struct MoveFlags {
     cancel: bool,
     #[command(flatten)]
     options: TransferOptions,
+    #[command(flatten)]
+    accept: Accept,
 }
 
 #[derive(Clone, Debug, Default, Args)]
@@ -96,7 +99,8 @@ pub(super) fn start_move(
         to,
         ignore_constraints: flags.options.ignore_constraints,
     };
-    let started = parse(client.post(&route("move", &[]), &to_json(&wanted))?)?;
+    let consenting = flags.accept.confirm(client);
+    let started = parse(consenting.post(&route("move", &[]), &to_json(&wanted))?)?;
     finish(client, form, started, &flags.options)
 }
 

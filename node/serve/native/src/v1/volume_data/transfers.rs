@@ -3,7 +3,7 @@
 use http::StatusCode;
 use shoal_builtin::services::ServicesCommand;
 use shoal_builtin::services::transfers::{self, Start, Subject, Transfer};
-use shoal_consequences::of_move;
+use shoal_consequences::{Change, of_move};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, State};
 use shoal_serve_core::review::with_context;
@@ -38,6 +38,13 @@ pub(super) async fn move_volumes(call: &Call<'_>) -> Outcome {
     let to = agent_named(state, &wanted.to)?;
     let users = state.services.services_using(state.moves_with(&subject));
     let split = with_context(call.api, &view, &call.sight(), |it| of_move(it, &users, to));
+    let moving = state.services.services();
+    let moving = moving.filter(|(_, row)| users.contains(&row.number));
+    let change = Change {
+        moves: moving.map(|(id, _)| id.clone()).collect(),
+        ..Change::default()
+    };
+    let findings = call.check(&view, change).await?;
     let command = transfers::start(Start {
         subject: subject.clone(),
         to,
@@ -45,7 +52,7 @@ pub(super) async fn move_volumes(call: &Call<'_>) -> Outcome {
         restore: None,
     });
     let mut transfer = change_transfer(call, &subject, command).await?;
-    transfer.findings.extend(split);
+    transfer.findings.extend(findings.into_iter().chain(split));
     Ok(reply::json(StatusCode::OK, &transfer))
 }
 
