@@ -52,9 +52,9 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         }
     }
     if needs_trial {
-        let cluster = Cluster::of(state).reconnected(&dark_agents(state, &changes));
-        let unplaced = forecast(state, cluster, changes).unplaced;
-        out.extend(unplaced.iter().filter_map(|it| finding(both, it)));
+        let dark = dark_agents(state, &changes);
+        let unplaced = forecast(state, Cluster::of(state).reconnected(&dark), changes).unplaced;
+        out.extend(unplaced.iter().filter_map(|it| finding(both, it, &dark)));
     }
 }
 
@@ -68,7 +68,7 @@ fn dark_agents(state: &State, changes: &Changes<'_>) -> BTreeSet<AgentId> {
 }
 
 /// Whether an update stops an instance with data, and only then finds no room for its replacement.
-fn stops_database(both: &Comparison<'_>, unplaced: &Unplaced) -> bool {
+fn stops_database(both: &Comparison<'_>, unplaced: &Unplaced, dark: &BTreeSet<AgentId>) -> bool {
     let Shortfall::Instances { missing, wanted } = unplaced.shortfall else {
         return false;
     };
@@ -84,19 +84,24 @@ fn stops_database(both: &Comparison<'_>, unplaced: &Unplaced) -> bool {
         old.has_volumes() || !old.host_directories().is_empty(),
     );
     // An update keeps the instances on an agent that takes no new tasks.
+    let takes_tasks = |agent| dark.contains(&agent) || unavailable(world.state, agent).is_none();
     let stopped = world
         .placed(id)
-        .filter(|it| it.started.is_some() && unavailable(world.state, it.agent).is_none());
+        .filter(|it| it.started.is_some() && takes_tasks(it.agent));
     has_data && stopped.take(wanted as usize).count() > wanted.saturating_sub(missing) as usize
 }
 
-fn finding(both: &Comparison<'_>, unplaced: &Unplaced) -> Option<Warning> {
+fn finding(
+    both: &Comparison<'_>,
+    unplaced: &Unplaced,
+    dark: &BTreeSet<AgentId>,
+) -> Option<Warning> {
     let (id, why) = (&unplaced.name, reasons(&unplaced.placement));
     let mut kinds = unplaced.placement.reasons.iter().map(|it| it.kind.as_str());
     if unplaced.may_preempt || kinds.all(|it| IRRELEVANT.contains(&it)) {
         return None;
     }
-    if stops_database(both, unplaced) {
+    if stops_database(both, unplaced, dark) {
         let message =
             format!("the update would stop {id}, and its replacement does not fit: {why}");
         let refusal = Warning::new(Code::CannotStart, message).about_service(id);

@@ -118,6 +118,19 @@ fn an_update_of_a_dark_site_is_judged_as_if_the_site_had_returned() {
 }
 
 #[test]
+fn an_update_that_would_stop_the_database_of_a_dark_site_is_refused() {
+    let keys = "site = 'shop'\nvolumes = [{ path = 'data', source = 'data' }]";
+    let db = |cpus: &str| service("db", &format!("{keys}\ncpus = {cpus}"));
+    let mut cluster = Cluster::new(&["a site:shop", "b"]);
+    cluster.apply(&(db("1") + &service("large", "site = 'shop'\ncpus = 2")));
+    let conn = cluster.agents.remove("a").unwrap();
+    cluster.step(shoal_master::Input::SessionClosed(conn));
+    cluster.run(1);
+    assert_eq!(cluster.plan(&db("2")), [""; 0]);
+    assert_eq!(cluster.plan(&db("3")), ["Refusal CannotStart /db"]);
+}
+
+#[test]
 fn a_missing_secret_is_reported_for_new_users_and_for_rollbacks() {
     let web = |secret: &str| service("web", &format!("env.KEY.secret = '{secret}'"));
     let mut cluster = Cluster::new(&["a"]);
