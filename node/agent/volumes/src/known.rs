@@ -26,6 +26,26 @@ impl KnownVolumes {
         KnownVolumes(data.join(Self::DIRECTORY))
     }
 
+    /// The records of the host directories of services. Their methods take the path of a service in place of a volume.
+    pub fn of_directories(data: &Path) -> KnownVolumes {
+        KnownVolumes(data.join("known-directories"))
+    }
+
+    /// Forgets all records but the `count` that were written last.
+    ///
+    /// # Errors
+    /// Disk IO failed.
+    pub fn keep_newest(&self, count: usize) -> io::Result<()> {
+        let mut all = fs::read_dir(&self.0)?.collect::<io::Result<Vec<_>>>()?;
+        if let Some(excess @ 1..) = all.len().checked_sub(count) {
+            all.sort_by_cached_key(|it| it.metadata().and_then(|it| it.modified()).ok());
+            for marker in &all[..excess] {
+                if_present(fs::remove_file(marker.path()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Only the id and the number count, so the data directory can move.
     fn marker(&self, volume: &Path) -> PathBuf {
         let key: PathBuf = volume.iter().rev().take(2).collect();

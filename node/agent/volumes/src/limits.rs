@@ -58,3 +58,5 @@ pub const DATABASE_PAUSE_MAX: Duration = Duration::from_secs(600);
 pub const SEED_ENTRIES: usize = 2_000;
 /// Bytes of a provisional copy that are compared with its seed: twice those of a definition. More: it counts as written.
 pub const SEED_BYTES: u64 = 2 * 1024 * 1024;
+/// Services whose host directories an agent remembers for a restored cluster. Full: it forgets the earliest launch. Ours.
+pub const KNOWN_DIRECTORIES: usize = 1_000;

@@ -35,6 +35,11 @@ impl VolumeAffinity {
         VolumeAffinity(all.collect())
     }
 
+    /// Excludes every agent, because of the state of this host directory.
+    pub(crate) fn hold_back(&mut self, path: &str, state: VolumeState) {
+        self.0.insert(path.into(), Err(state));
+    }
+
     /// Records that a planned task creates the new volumes on this agent.
     pub(super) fn create_on(&mut self, agent: AgentId) {
         for own in self.0.values_mut().flatten() {

@@ -118,7 +118,7 @@ impl Applier<'_> {
 
     /// Records the idle volumes that were created after the backup. A sized one needs room on its agent's disk.
     pub(crate) fn adopt_found_volumes(&mut self, found: &FoundVolumes) {
-        let (agent, mut strays) = (found.agent(), Vec::new());
+        let (agent, now, mut strays) = (found.agent(), self.moment(), Vec::new());
         for volume in found.volumes() {
             let services = &self.state.services;
             strays.extend(services.stray_id(volume).map(str::to_owned));
@@ -128,7 +128,7 @@ impl Applier<'_> {
             };
             let (offers, effects) = (&mut self.state.offers, &mut self.applied.effects);
             if missing.is_empty() || offers.reinstate(agent, missing, effects) {
-                self.state.services.adopt_volume(agent, volume);
+                self.state.services.adopt_volume(agent, volume, now);
             } else {
                 strays.extend(volume.sized_id());
             }

@@ -1,15 +1,17 @@
-//! The volumes that agents report after a restore. Those that the ledger lacks were created after the backup.
+//! The volumes and host directories that agents report after a restore. Those that the ledger lacks were created after the backup.
 //!
 //! A task reveals its volumes only while it runs. Without this report, the next user of an idle volume would get a new one.
 
 use shoal_api::trash::VolumeKey;
-use shoal_api::{AgentId, InstanceId, Resource, Resources, ServiceId, TaskSpec, Terms, named};
+use shoal_api::{AgentId, InstanceId, Resource, Resources, ServiceId, TaskSpec, Terms};
+use shoal_api::{host_paths, named};
 
 use super::reports::home_in;
 use crate::Fleet;
 use crate::services::row::AgentRef;
+use crate::services::volumes::directories::Location;
 use crate::services::volumes::reservations::held_by;
-use crate::services::{INDEX_VARIABLE, Services, ServicesCommand, kept};
+use crate::services::{INDEX_VARIABLE, Moment, Services, ServicesCommand, kept};
 
 /// A volume on an agent's disk, as the last task that used it described it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -33,6 +35,12 @@ pub struct FoundVolume {
     /// The id of a volume that no task has described. The other fields are then empty.
     #[prost(string, tag = "7")]
     undescribed: String,
+    /// The writable host directories with which an instance of the service was launched. It is then no volume.
+    #[prost(string, repeated, tag = "8")]
+    directories: Vec<String>,
+    /// The number of that instance.
+    #[prost(uint64, tag = "9")]
+    instance: u64,
 }
 
 /// The report of one agent.
@@ -51,6 +59,28 @@ impl FoundVolume {
             undescribed: id,
             ..FoundVolume::default()
         }
+    }
+
+    /// The writable host directories of a service's task for which `exists` holds, with the path of that service.
+    pub fn of_directories(
+        task: &TaskSpec,
+        exists: impl Fn(&str) -> bool,
+    ) -> Option<(ServiceId, FoundVolume)> {
+        let paths = host_paths::written(&task.demands).filter(|it| exists(it));
+        let directories = Vec::from_iter(paths.map(str::to_owned));
+        if directories.is_empty() || task.is_standby() {
+            return None;
+        }
+        let id = task.id.as_str();
+        let service = ServiceId::of_task(id)?;
+        let found = FoundVolume {
+            name: service.to_string(),
+            index: index_of(task).unwrap_or_default(),
+            directories,
+            instance: InstanceId::parse(id)?.number,
+            ..FoundVolume::default()
+        };
+        Some((service, found))
     }
 
     /// The id of a sized volume.
@@ -72,21 +102,15 @@ impl FoundVolume {
             };
             (mount.terms(), volume)
         });
-        let (id, environment) = (task.id.as_str(), &task.environment);
-        let is_pod = InstanceId::container(id).is_some();
-        // An app's own variables follow Shoal's, and a pod's precede them.
-        let index = match is_pod {
-            true => environment.get(INDEX_VARIABLE),
-            false => environment.first(INDEX_VARIABLE),
-        };
+        let id = task.id.as_str();
         let sized = held.iter().filter_map(|resource| {
             let terms = resource.terms.as_deref()?;
             terms.volume().and(held_by([resource]))?;
             let volume = FoundVolume {
                 name: ServiceId::of_task(id)?.to_string(),
                 resource: postcard::to_vec(resource).ok()?,
-                index: index?.parse().ok()?,
-                is_pod,
+                index: index_of(task)?,
+                is_pod: InstanceId::container(id).is_some(),
                 ..FoundVolume::default()
             };
             Some((terms.clone(), volume))
@@ -102,6 +126,15 @@ impl FoundVolume {
         let home = held_by([&resource])?;
         Some((home, Resources::from_list([resource]).ok()?))
     }
+}
+
+fn index_of(task: &TaskSpec) -> Option<u32> {
+    // An app's own variables follow Shoal's, and a pod's precede them.
+    let index = match InstanceId::container(task.id.as_str()) {
+        Some(_) => task.environment.get(INDEX_VARIABLE),
+        None => task.environment.first(INDEX_VARIABLE),
+    };
+    index?.parse().ok()
 }
 
 impl FoundVolumes {
@@ -139,7 +172,7 @@ impl Services {
         (!is_known).then_some(id)
     }
 
-    /// The resources that an agent must regain for a volume, if the ledger lacks it. A named volume has none.
+    /// The resources that an agent must regain for a volume, if the ledger lacks it. A named volume or a host directory has none.
     pub fn missing_resources(
         &self,
         agent: AgentId,
@@ -147,6 +180,13 @@ impl Services {
         fleet: &dyn Fleet,
     ) -> Option<Resources> {
         let (volumes, info) = (&self.volumes, fleet.agent(agent)?);
+        if !found.directories.is_empty() {
+            let id = ServiceId::new(&found.name).ok()?;
+            let is_missing = found.directories.iter().any(|it| info.is_local_path(it))
+                && self.recovery.is_older(found.instance)
+                && self.lacks_location(&id, found.instance);
+            return is_missing.then(Resources::new);
+        }
         let is_removed = |terms: &Terms| {
             let key = terms.volume().map(VolumeKey::of);
             key.is_none_or(|it| volumes.trash.pending_for(agent, it).is_some())
@@ -180,7 +220,13 @@ impl Services {
     }
 
     /// Records a volume whose [missing resources](Services::missing_resources) the agent has regained.
-    pub fn adopt_volume(&mut self, agent: AgentId, found: &FoundVolume) {
+    pub fn adopt_volume(&mut self, agent: AgentId, found: &FoundVolume, now: Moment) {
+        if !found.directories.is_empty()
+            && let Ok(id) = ServiceId::new(&found.name)
+        {
+            let location = Location::reported(agent, found.directories.clone(), found.instance);
+            return self.adopt_location(&id, found.index, location, now);
+        }
         let Some(((home, _), path)) = found.sized().zip(ServiceId::new(&found.name).ok()) else {
             let named = &mut self.volumes.named;
             named.bind(&found.name, agent, found.created, &[&found.user]);

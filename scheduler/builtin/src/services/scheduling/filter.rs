@@ -45,6 +45,10 @@ impl Services {
             if is_pending && placed.any(|it| it.agent == agent) {
                 filter.occupied.insert(agent);
             }
+        } else if let Some((path, why)) =
+            id.and_then(|id| self.doubted_directory(id, spec, now.fleet))
+        {
+            filter.volumes.hold_back(path, why);
         }
         if !filter.is_pinned {
             self.count_instances(&mut filter, row, now);

@@ -12,6 +12,7 @@ use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec};
 
 use super::planner::planned;
 use crate::fleet::Fleet;
+use crate::placement::VolumeState;
 use crate::placement::spread::Spread;
 use crate::services::counters::Counter;
 use crate::services::definitions::has_native_format;
@@ -82,6 +83,26 @@ impl Services {
         // Volumes on another agent take precedence, because the instance could otherwise start nowhere.
         let mut others = self.volume_agents_of(id, spec);
         others.all(|it| it == agent).then_some(agent)
+    }
+
+    /// A host directory that a service may have left on an agent since a restored backup, and why that is unknown.
+    pub(crate) fn doubted_directory<'a>(
+        &self,
+        id: &ServiceId,
+        spec: &'a ServiceSpec,
+        fleet: &dyn Fleet,
+    ) -> Option<(&'a str, VolumeState)> {
+        let recovery = fleet.recovery()?;
+        if self.own_location(id).is_some() || !self.stays_on_agent(id, spec, fleet) {
+            return None;
+        }
+        let is_local = |path: &&str| {
+            let mut all = fleet.agents().into_iter();
+            all.any(|it| fleet.agent(it).is_some_and(|it| it.is_local_path(path)))
+        };
+        let path = spec.host_directories().into_iter().find(is_local)?;
+        let spread = Spread::new(&spec.task.constraints).in_fleet(fleet);
+        Some((path, recovery.doubt(path, &spread, fleet)?))
     }
 
     /// Whether a placed instance cannot leave its agent because of its host directories.

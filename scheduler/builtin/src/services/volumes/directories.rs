@@ -27,9 +27,21 @@ pub(crate) struct Location {
     /// The number of the instance that started.
     #[prost(uint64, tag = "3")]
     instance: u64,
+    /// Whether its agent reported it after a restore. From level 6.
+    #[prost(bool, tag = "4")]
+    is_reported: bool,
 }
 
 impl Location {
+    pub(crate) fn reported(agent: AgentId, paths: Vec<String>, instance: u64) -> Location {
+        Location {
+            agent: agent.into(),
+            paths,
+            instance,
+            is_reported: true,
+        }
+    }
+
     pub(crate) fn agent(&self) -> AgentId {
         self.agent.into()
     }
@@ -256,6 +268,7 @@ impl Services {
             agent: agent.into(),
             paths: local.map(str::to_owned).collect(),
             instance: instance.number,
+            is_reported: false,
         };
         // A single instance continues the data of any index.
         let is_single = is_single(&row.goal.spec);
@@ -283,6 +296,32 @@ impl Services {
             tables.locations.insert((id, index), Proto(new));
         }
         Some(())
+    }
+
+    /// Whether a restored ledger should believe an agent that launched the instance with this number. An agent does not
+    /// know whether that instance started, so its report yields to every location but the report of an earlier launch.
+    pub(crate) fn lacks_location(&self, id: &ServiceId, instance: u64) -> bool {
+        let mut known = self.volumes.directories.of(id);
+        self.service(id).is_none_or(|it| is_single(&it.spec))
+            && known.all(|(_, it)| it.is_reported && it.instance < instance)
+    }
+
+    /// Records a location that the ledger [lacks](Services::lacks_location). Its service need not exist.
+    pub(crate) fn adopt_location(
+        &mut self,
+        id: &ServiceId,
+        index: u32,
+        new: Location,
+        now: Moment,
+    ) {
+        let exists = self.service(id).is_some();
+        let tables = &mut self.volumes.directories;
+        tables.retain_indexes(id, |_| false);
+        tables.removed.remove(id);
+        tables.locations.insert((id.clone(), index), Proto(new));
+        if !exists {
+            tables.retire(id, now);
+        }
     }
 
     /// Marks the existing services as older, and records their running instances. `now` has the raised level.

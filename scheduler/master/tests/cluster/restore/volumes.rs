@@ -1,6 +1,7 @@
 //! Named volumes, and updates of sized ones.
 
 use shoal_api::container::Setting;
+use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::named::NamedMount;
 use shoal_api::seed::Seed;
 use shoal_api::service::{Constraint, Field, Rule, Unreachable};
@@ -515,6 +516,47 @@ fn a_new_volume_waits_until_every_agent_has_reported_or_is_gone() {
             assert_eq!(copies(&world).len(), 1);
             assert_eq!(copies(&world) == first, returns);
         }
+    }
+}
+
+#[test]
+fn a_service_from_after_the_backup_returns_to_its_host_directory() {
+    let mount = Mounted {
+        at: "/data".into(),
+        what: Mount::Host("/srv/db".into()),
+        read_only: false,
+    };
+    let spec = ServiceSpec {
+        demands: vec![Demand::Mounts([mount].into())],
+        definition: WORKLOAD_PREFIX.into(),
+        ..web(1, 1)
+    };
+    let users =
+        |world: &World| Vec::from_iter((0..2).filter(|at| !world.agents[*at].tasks.is_empty()));
+    // Whichever agent the scheduler prefers, the service follows the report.
+    for at in 0..2 {
+        let mut world = World::new();
+        let backup = world.backup();
+        world.apply(spec.clone());
+        let task = &world.agents[users(&world)[0]]
+            .tasks
+            .values()
+            .next()
+            .unwrap()
+            .0
+            .spec;
+        let (_, found) = FoundVolume::of_directories(task, |_| true).unwrap();
+        back_up_suspended(&mut world, &spec);
+        world.restore(backup);
+        world.connect(0);
+        world.connect(1);
+        report_volumes(&mut world, 1 - at, Vec::new());
+        world.pass(GRACE);
+        world.apply(spec.clone());
+        assert!(users(&world).is_empty(), "an agent has not reported");
+        report_volumes(&mut world, at, vec![found]);
+        world.pass(5);
+        assert_eq!(users(&world), [at]);
     }
 }
 

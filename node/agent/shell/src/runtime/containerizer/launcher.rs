@@ -353,6 +353,8 @@ impl Launcher {
             let described = self.sandboxes.describe_volumes(spec, held);
             described.map_err(|error| format!("cannot record a volume: {error}"))?;
         }
+        let described = self.sandboxes.describe_directories(spec);
+        described.map_err(|error| format!("cannot record a host directory: {error}"))?;
         volumes.extend(shared);
         let named = spawn.assignment.spec.named_volumes().iter();
         volumes.extend(named.map(|it| self.sandboxes.named(it)));

@@ -201,6 +201,26 @@ impl Sandboxes {
         KnownVolumes::new(&self.root)
     }
 
+    /// The host directories with which this agent has launched services.
+    pub(crate) fn known_directories(&self) -> KnownVolumes {
+        KnownVolumes::of_directories(&self.root)
+    }
+
+    /// Stores what a restored cluster needs to return a service to the host directories of a task.
+    ///
+    /// # Errors
+    /// An I/O error.
+    pub(crate) fn describe_directories(&self, task: &TaskSpec) -> io::Result<()> {
+        let Some((service, found)) = FoundVolume::of_directories(task, |it| Path::new(it).exists())
+        else {
+            return Ok(());
+        };
+        let (known, key) = (self.known_directories(), service.as_str().replace('/', "+"));
+        known.record(Path::new(&key))?;
+        known.describe(Path::new(&key), &found)?;
+        known.keep_newest(shoal_volumes::limits::KNOWN_DIRECTORIES)
+    }
+
     /// Stores what a restored cluster needs to find the volumes of a task. `held` has the sized ones.
     ///
     /// # Errors

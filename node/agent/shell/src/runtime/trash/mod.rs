@@ -66,13 +66,18 @@ impl VolumeTrash {
     }
 
     /// The volumes that tasks of services and jobs have used on this agent, and that have not been removed. The
-    /// undescribed ones on the root disk and on the disks among `resources` come first.
+    /// undescribed ones on the root disk and on the disks among `resources` come first, and the host directories last.
     ///
     /// # Errors
     /// An I/O error.
     pub fn volumes(&self, resources: &shoal_api::Resources) -> io::Result<Vec<FoundVolume>> {
         let mut all = self.sandboxes.undescribed_volumes(resources);
         all.extend(self.sandboxes.known().descriptions::<FoundVolume>()?);
+        all.extend(
+            self.sandboxes
+                .known_directories()
+                .descriptions::<FoundVolume>()?,
+        );
         Ok(all)
     }
 
