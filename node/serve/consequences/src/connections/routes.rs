@@ -89,10 +89,24 @@ fn served(world: &World<'_>, own: &Definition<'_>, is_external: bool) -> BTreeSe
     all.into_iter().filter(is_served).map(|it| it.0).collect()
 }
 
-/// The entries of a service that no service will serve.
+/// The host names that a service answers only with 503.
+fn closed_names(spec: &ServiceSpec) -> BTreeSet<String> {
+    let decoded = Decoded::of(spec);
+    let names = |is_closed: bool| {
+        let ports = decoded.exposures().iter().filter(|(port, _)| {
+            is_closed == decoded.http(port).is_some_and(|it| it.closed.is_some())
+        });
+        let all = ports.flat_map(|it| &it.1.hostnames);
+        BTreeSet::from_iter(all.map(|it| it.to_ascii_lowercase()))
+    };
+    &names(true) - &names(false)
+}
+
+/// The entries of a service that clients reach, and that no service will serve.
 fn dropped(both: &Comparison<'_>, old: &Definition<'_>) -> BTreeSet<String> {
     let is_external = both.before.ingress().is_none();
-    let mut all = served(&both.before, old, is_external);
+    let closed = old.spec().map(closed_names).unwrap_or_default();
+    let mut all = &served(&both.before, old, is_external) - &closed;
     let kept = both
         .after
         .get(&old.id())

@@ -217,6 +217,19 @@ pub(super) fn with_ingress(settings: Settings) -> Change {
 }
 
 #[test]
+fn no_client_loses_a_closed_route() {
+    let web = |keys: &str| format!("[service.web]\ncommand = 'x'\nports.http = {{ {keys} }}");
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.put("", &ingress("a"));
+    cluster.apply(&web("hostnames = ['a.test'], http.closed = 'why'"));
+    let found = cluster.plan(&web("hostnames = ['a.test/app'], http.allow = ['::1']"));
+    assert!(
+        found.iter().all(|it| !it.contains("RouteRemoved")),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn a_route_is_lost_with_its_service_or_with_the_last_ingress() {
     let web = |name: &str| {
         format!(
