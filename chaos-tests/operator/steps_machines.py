@@ -292,6 +292,9 @@ def replace_machine(op: Operator) -> None:
         fleet.masters.remove(machine)
     op.judges.watch(op.draws.pick("seconds", [4, 12]))
     op.judges.truth()
+    # The loss of snapshots needs consent only while their agent is connected, and the dry run must see the same state.
+    connected = (machine.name, "connected")
+    until("the session ends", lambda: all((it["name"], it["status"]) != connected for it in fleet.get("agents", 30)["agents"]), 90, 1)
     if is_master or op.draws.chance("evicts it", 0.4):
         op.change(f"shoal cluster evict --yes {machine.unique_name()}", insists=True)
     else:
