@@ -111,7 +111,9 @@ class Operator:
             pod = [own.services.get(it) for it in (("web", "sidecar") if role in ("web", "sidecar") else [role])]
             # A label `forwardauth` defines a port of the service that it names.
             is_named = role == "auth" and own.has_labels and any(it.route and it.guard == "forward" for it in own.services.values())
-            return [is_named, *((self.files(own).definition(it), it.name, it.mount in SHOWN and it.content) for it in pod if it)]
+            files, main = self.files(own), pod[0]
+            is_server = main and files.is_server(main)
+            return [is_named, is_server, *((files.definition(it), it.name, it.mount in SHOWN and it.content) for it in pod if it)]
 
         return {it.key for role, it in project.services.items() if role in old.services and definition(project, role) == definition(old, role)}
 

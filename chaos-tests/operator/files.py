@@ -228,6 +228,11 @@ class Files:
     def definition(self, service: Service) -> Document:
         return self.compose_service(service) if self.is_compose and service.role != "job" else self.native_service(service)
 
+    def is_server(self, service: Service) -> bool:
+        """Whether a Compose service is a server, which decides its defaults for restarts and updates."""
+        dependents = (it for it in self.project.services.values() if service.name in self.definition(it).get("depends_on", {}))
+        return self.is_compose and (any(self.definition(service).get(it) for it in ("ports", "expose", "healthcheck")) or any(dependents))
+
     def documents(self) -> dict[str, Document]:
         """The files to apply, by name."""
         project, services = self.project, self.project.services
