@@ -32,6 +32,7 @@ class Application(ABC):
     ports: str
     # The old and the new name of a service with data.
     renamed: tuple[str, str]
+    rename_flags: tuple[str, ...] = ()
 
     def __init__(self, cluster: Cluster, packages: Path) -> None:
         self.cluster, self.packages = cluster, packages
@@ -68,12 +69,12 @@ class Application(ABC):
     def rename(self) -> None:
         self.replace("compose.yaml", *self.renamed)
         try:
-            self.apply()
+            self.apply(*self.rename_flags)
         except CheckError as error:
             check("--remove-orphans" in str(error), str(error))
         else:
             raise CheckError(f"{self.name}: two services were allowed to share a volume")
-        self.apply("--remove-orphans")
+        self.apply("--remove-orphans", *self.rename_flags)
         check(f"/{self.name}/{self.renamed[0]}" not in self.cluster.shoal("services").split(), "the orphan remains")
 
     def reapply(self) -> None:
@@ -136,6 +137,8 @@ class Blog(Application):
 
 class Broker(Application):
     name, ports, renamed = "broker", "1883-1884", ("mqtt", "messages")
+    # The rename leaves the anonymous volume of /mosquitto/log behind.
+    rename_flags = ("--accept", "volume_replaced:/broker/messages")
     port = "1883"
 
     def write(self, word: str) -> None:

@@ -339,12 +339,14 @@ def prefix(trial: Trial) -> None:
     cluster.shoal("apply", "--wait", "other.yaml")
     application.write(cache={"x-shoal": {"depends_on": ["/other/queue"], "private_network": ["/shop/default", "/other/default"]}})
     cluster.shoal(*APPLY.split(), "--wait")
-    own = ["scale other/queue 0", "stop other/queue", "stop -v other", "apply site.yaml"]
+    own = ["scale other/queue 0", "stop other/queue", "stop -v other", "apply site.yaml --accept cut_off_by_site:/other/queue"]
     for line in own:
         seen = {name for it in trial.preview(line, set()) for name in names(it, "service")}
         trial.report(line, ["the administrator is not told about /shop/cache"] * ("/shop/cache" not in seen))
         trial.run(f"--context {context} {line} --dry-run")
-    lines = [f"{it} --dry-run" for it in [*own, "apply claim.yaml", "ingress disable", "drain host1", "gone host2", "cluster evict host3"]]
+    trial.refused("apply site.yaml")
+    others = ["apply site.yaml", "apply claim.yaml", "ingress disable", "drain host1", "gone host2", "cluster evict host3"]
+    lines = [f"{it} --dry-run" for it in [*own, *others]]
     for line in [*lines, *(f"plan --lose {it}" for it in ["rack=a", "rack=b", SITE])]:
         done = trial.show(f"--context {context} {line} -o json", None)
         hidden = ["/shop/", "/till/", "shop.test", ":8080", JOB, str(application.disk)]

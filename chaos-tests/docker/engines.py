@@ -93,8 +93,9 @@ class Shoal:
 
     def up(self, project: Project) -> str:
         # Docker starts a renamed service on new anonymous volumes without asking.
-        consent = f"--accept=volume_replaced:/{project.name}/new-app"
-        return self.command(project, "apply", "--remove-orphans", consent, "compose.yaml")
+        service = "db" if "sidecar" in project.shape else "new-app"
+        consent = [f"--accept=volume_replaced:/{project.name}/{service}"] if project.app == "new_app" else []
+        return self.command(project, "apply", "--remove-orphans", *consent, "compose.yaml")
 
     def restart(self, project: Project) -> str:
         service = "db" if "sidecar" in project.shape else project.app.replace("_", "-")

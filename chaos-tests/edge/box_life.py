@@ -130,7 +130,9 @@ class Scenario(Shop):
         until("the next box is blocked", lambda: "reboot_blocked" in self.cluster.attempt("status", "-o", "json").stdout, pause=1)
         self.shoal("maintenance", "reboot", "--cancel")
         self.site.boxes[0] = self.cluster.new_host(4, first.environment, self.site.lan)
-        self.shoal("cluster", "approve", self.ask(self.site.boxes[0]), "--replace", NAMES[0])
+        has_database = any(it["agent"] == NAMES[0] for it in self.cluster.get("named-volumes")["named_volumes"])
+        consent = ["--accept", f"volumes_lost:{NAMES[0]}"] if has_database else []
+        self.shoal("cluster", "approve", self.ask(self.site.boxes[0]), "--replace", NAMES[0], *consent)
         self.cluster.until_agent(NAMES[0])
         until("status has no problem", lambda: "No problems." in self.shoal("status"), pause=1)
 

@@ -119,7 +119,10 @@ def deploy(cluster: Cluster, mistakes: Sequence[str] = ()) -> None:
         services[name] |= wrong | {"env": services[name]["env"] | wrong.get("env", {})}
     file = cluster.directory / "shop.json"
     file.write_text(json.dumps({"service": {f"shop/{name}": keys for name, keys in services.items()}}))
-    until("the file is applied", lambda: cluster.shoal("apply", *([] if mistakes else ["--wait"]), file), 60, 2)
+    flags = [] if mistakes else ["--wait"]
+    if "wrong-network" in mistakes:
+        flags += ["--accept", "connection_broken:/shop/db"]
+    until("the file is applied", lambda: cluster.shoal("apply", *flags, file), 60, 2)
 
 
 def experiment(cluster: Cluster, truth: Truth, names: Sequence[str]) -> None:
