@@ -36,12 +36,8 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     super::depends_on::check(client, &definitions, &flags.input)?;
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, &planned)?;
-    let edits = Edits::review(
-        client,
-        project.as_deref(),
-        (&definitions, &planned.deployed),
-        &flags.overwrite,
-    )?;
+    let versions = (definitions.as_slice(), &planned.deployed);
+    let edits = Edits::review(client, project.as_deref(), versions, &flags.overwrite)?;
     let prunes = !planned.set.stale.is_empty();
     if flags.review.fail_on.is_set() || prunes {
         plan::check_consequences(
