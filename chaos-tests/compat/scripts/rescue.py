@@ -29,6 +29,9 @@ class Rescue:
             check(cluster.nodes[master].poll() is None, f"{master} has exited")
             for path, expected in self.responses.items():
                 found = cluster.call("GET", path, master=master)
+                # The export of 0.2.0 omits the delivery that its jobs have by default.
+                job = found.get("document", {}).get("job", {}).get("fails", {})
+                check(job.pop("delivery", "once") == "once", f"{master} has changed the delivery of a job")
                 # The key-value store reports its current revision with every read.
                 same = all(found[key] == expected[key] for key in expected if key != "zxid")
                 check(same, f"{master} answers {path} with {found}, not {expected}")
