@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use shoal_api::network::Outside;
 use shoal_api::{AgentId, ServiceSpec};
+use shoal_builtin::services::Fate;
 use shoal_master::State;
 use shoal_v1::placement::{Shortfall, Unplaced};
 use shoal_v1::warning::{Code, Warning};
@@ -83,11 +84,14 @@ fn stops_database(both: &Comparison<'_>, unplaced: &Unplaced, dark: &BTreeSet<Ag
         &both.after,
         old.has_volumes() || !old.host_directories().is_empty(),
     );
-    // An update keeps the instances on an agent that takes no new tasks.
-    let takes_tasks = |agent| dark.contains(&agent) || unavailable(world.state, agent).is_none();
-    let stopped = world
-        .placed(id)
-        .filter(|it| it.started.is_some() && takes_tasks(it.agent));
+    let services = &world.state.services;
+    let rows = services.service(id).into_iter();
+    let instances = rows.flat_map(|it| services.instances_of(it.number));
+    // An update keeps the instances on an agent that takes no new tasks. Those of a dark site most likely still run.
+    let stopped = instances.filter_map(|(_, it)| it.placed()).filter(|it| {
+        let is_reachable = it.lost.is_none() && unavailable(world.state, it.agent).is_none();
+        it.fate == Fate::Stays && it.started.is_some() && (is_reachable || dark.contains(&it.agent))
+    });
     has_data && stopped.take(wanted as usize).count() > wanted.saturating_sub(missing) as usize
 }
 

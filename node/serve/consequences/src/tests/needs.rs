@@ -128,6 +128,9 @@ fn an_update_that_would_stop_the_database_of_a_dark_site_is_refused() {
     cluster.run(1);
     assert_eq!(cluster.plan(&db("2")), [""; 0]);
     assert_eq!(cluster.plan(&db("3")), ["Refusal CannotStart /db"]);
+    // The agent's lease expires, and its instances become unreachable.
+    cluster.run(300);
+    assert_eq!(cluster.plan(&db("3")), ["Refusal CannotStart /db"]);
 }
 
 #[test]
