@@ -18,11 +18,10 @@ use shoal_file_tree::remove_tree;
 use shoal_volumes::KnownVolumes;
 use shoal_volumes::contents::{Depth, digest};
 
-use super::volumes::{NAMED, subdirectories};
+use super::volumes::{NAMED, PROVISIONAL, subdirectories};
 use crate::limits::{PROVISIONAL_GRACE, WRITE_REPORT};
 use crate::lock::lock;
 
-const PROVISIONAL: &str = "provisional";
 const WRITTEN: &str = "written";
 
 /// The contents of a marker.

@@ -22,6 +22,8 @@ use super::private;
 use crate::lock::lock;
 use crate::runtime::capabilities::has_capability;
 
+/// The extension of the marker beside a provisional copy that no task has changed.
+pub(super) const PROVISIONAL: &str = "provisional";
 /// Where sized volumes are, below the agent's data or the root of a disk.
 const ROLES: &str = "volumes/roles";
 
@@ -252,6 +254,7 @@ impl Sandboxes {
     pub(crate) fn undescribed_volumes(&self, resources: &Resources) -> Vec<FoundVolume> {
         let all = self.all_volumes(resources).into_iter().filter(|volume| {
             !self.known().is_described::<FoundVolume>(volume)
+                && !volume.with_extension(PROVISIONAL).exists()
                 && !fs::read_dir(volume).is_ok_and(|mut it| it.next().is_none())
         });
         let ids = all.filter_map(|it| Some(it.parent()?.file_name()?.to_str()?.to_owned()));
@@ -626,6 +629,9 @@ pub(crate) mod tests {
         for volume in [old.join("d"), described.join("d"), empty] {
             fs::create_dir_all(volume).unwrap();
         }
+        let seeded = data.path().join(NAMED).join("conf/5");
+        fs::create_dir_all(seeded.join("d")).unwrap();
+        fs::write(seeded.with_extension(PROVISIONAL), "").unwrap();
         sandboxes.record_volumes(&Resources::new());
         let found = FoundVolume::undescribed("shop+db".to_owned());
         sandboxes.known().describe(&described, &found).unwrap();
