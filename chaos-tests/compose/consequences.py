@@ -98,9 +98,9 @@ class Trial:
 
         return until("the application is healthy", probe, RECOVERY_SECONDS, 1)
 
-    def restore(self) -> None:
+    def restore(self, *flags: str) -> None:
         self.application.write()
-        self.cluster.shoal(*APPLY.split(), "--wait", "--force")
+        self.cluster.shoal(*APPLY.split(), "--wait", "--force", *flags)
 
     def preview(self, line: str, codes: Set[str], status: int = 0) -> list[Finding]:
         """Returns the findings of a dry run, which has at least these codes. `--fail-on` must select its warnings that lack consent."""
@@ -275,7 +275,7 @@ def stop(trial: Trial) -> None:
 def volumes(trial: Trial) -> None:
     trial.refused("volumes remove shop/data")
     trial.edit("volume_replaced", targets={"/shop/db"}, accept="volume_replaced:/shop/db", db={"volumes": ["spare:/data"]})
-    trial.restore()
+    trial.restore("--accept", "volume_replaced:/shop/db")
     trial.cluster.shoal("volumes", "remove", "shop/spare")
     trial.healthy()
     trial.change("stop shop/db", "connection_broken", "volume_unused", targets={"/shop/db"})

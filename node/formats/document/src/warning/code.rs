@@ -86,7 +86,7 @@ codes! {
     Data {
         /// A volume gets smaller.
         VolumeShrinks,
-        /// A path gets a new, empty volume.
+        /// A path with data gets another volume.
         VolumeReplaced,
         /// An external volume does not exist.
         VolumeMissing,

@@ -133,18 +133,10 @@ fn refusal(id: &Id, message: String, left: &Place, remedy: &str) -> Warning {
         .unless_accepted(id.name())
 }
 
-/// The storage that takes the mount point of a written place, unless it is an existing volume or was mounted before.
-fn successor<'a>(
-    world: &World<'_>,
-    (old, own): (&Places, &Use),
-    new: &'a Places,
-) -> Option<&'a Place> {
-    let found = new.iter().find(|(other, it)| {
-        it.at == own.at
-            && own.writes
-            && !old.contains_key(other)
-            && !matches!(other, Place::Named(name) if exists(world, name))
-    });
+/// The storage that takes the mount point of a written place, unless it was mounted before.
+fn successor<'a>((old, own): (&Places, &Use), new: &'a Places) -> Option<&'a Place> {
+    let mut all = new.iter();
+    let found = all.find(|(other, it)| it.at == own.at && own.writes && !old.contains_key(other));
     found.map(|it| it.0)
 }
 
@@ -152,7 +144,7 @@ fn successor<'a>(
 fn replaced(world: &World<'_>, id: &Id, old: &Places, new: &Places) -> Vec<Warning> {
     let all = old.iter().filter(|it| has_data(world, it.0));
     let found = all.filter_map(|(place, own)| {
-        let other = successor(world, (old, own), new)?;
+        let other = successor((old, own), new)?;
         let message = format!("{id}: {} gets {other}, without the data of {place}", own.at);
         Some(refusal(
             id,
@@ -209,7 +201,7 @@ fn renamed(both: &Comparison<'_>, edit: &Edit<'_>, new: &Places) -> Option<Warni
             let Place::Named(name) = place else {
                 return None;
             };
-            successor(world, (&old, used), new).filter(|it| is_new(it))?;
+            successor((&old, used), new).filter(|it| is_new(it))?;
             (has_data(world, place) && !is_passed_on(name)).then(|| {
                 let (at, other) = (&used.at, other.id());
                 let message =

@@ -43,6 +43,15 @@ fn a_path_with_data_gets_no_other_storage() {
 }
 
 #[test]
+fn a_volume_that_an_earlier_mistake_created_replaces_none() {
+    let (mut cluster, typo) = (with_database(), "{ path = 'data', source = 'pgdta' }");
+    cluster.apply(&service("other", typo));
+    let mut found = cluster.plan(&service("db", typo));
+    found.retain(|it| it.contains("VolumeReplaced"));
+    assert_eq!(found, REPLACED);
+}
+
+#[test]
 fn only_a_database_needs_consent_to_lose_its_mount() {
     let (mut cluster, unused) = (with_database(), ["Note VolumeUnused /shop/db /shop/pgdata"]);
     assert_eq!(cluster.plan(&service("db", "")), unused);
