@@ -43,8 +43,16 @@ fn group<'a>(
     located.collect()
 }
 
-/// Whether no agent has or can take all services of a group.
+/// Whether no agent has or can now take all services of a group.
 fn is_split(world: &World<'_>, group: &Group<'_>) -> bool {
+    is_split_among(world, group, |it| unavailable(world.state, it).is_none())
+}
+
+fn is_split_among(
+    world: &World<'_>,
+    group: &Group<'_>,
+    is_usable: impl Fn(AgentId) -> bool,
+) -> bool {
     let fixed = BTreeSet::from_iter(group.values().filter_map(|it| it.1));
     // A service whose volumes move follows its companions, and has a consequence of its own if they fit nowhere.
     let follows = |id, spec| {
@@ -80,9 +88,7 @@ fn is_split(world: &World<'_>, group: &Group<'_>) -> bool {
         Some(())
     };
     let mut candidates = world.agents().map(|it| it.0).filter(|it| {
-        (fixed.is_empty() || fixed.contains(it))
-            && world.exit_of(*it).is_none()
-            && unavailable(world.state, *it).is_none()
+        (fixed.is_empty() || fixed.contains(it)) && world.exit_of(*it).is_none() && is_usable(*it)
     });
     // A service that fits nowhere is not split from its companions, and has a consequence of its own.
     let is_placeable = |(id, (spec, _)): &(&ServiceId, &(&ServiceSpec, _))| {
@@ -108,9 +114,26 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     for id in BTreeMap::from_iter(touched.map(|it| (it.parent(), it))).into_values() {
         let after = group(world, id, |it| replaced.contains(it));
         if is_split(world, &after) && !is_split(&both.before, &group(&both.before, id, |_| false)) {
-            out.push(split(&after, "will run"));
+            let finding = split(&after, "will run");
+            let mut updates = both.edits.iter().filter_map(|it| it.update());
+            let cause = updates.find(|it| it.1.config != it.2.config && after.contains_key(it.0));
+            // A split that ends when an agent returns is not the fault of the update.
+            let is_cut = first_client(&after).is_some() && is_split_among(world, &after, |_| true);
+            out.push(match cause.filter(|_| is_cut) {
+                Some((id, ..)) => finding.unless_accepted(id),
+                None => finding,
+            });
         }
     }
+}
+
+/// The first service whose configuration names the loopback address.
+fn first_client<'a>(group: &'a Group<'_>) -> Option<&'a ServiceId> {
+    let found = group.iter().find(|(id, (spec, _))| {
+        let words = Definition::Service((*id).clone(), spec).words();
+        words.contains("localhost") || words.contains("127.0.0.1")
+    });
+    found.map(|it| it.0)
 }
 
 /// Reports the companions that stay behind when these services follow their volumes to an agent.
@@ -131,16 +154,12 @@ pub(crate) fn of_move(world: &World<'_>, moving: &BTreeSet<u64>, to: AgentId) ->
         .then(|| split(&after, "will run").with_remedy(remedy))
 }
 
-/// Reports a split once, for the first service whose configuration names the loopback address.
+/// Reports a split once, for its first client.
 pub(super) fn standing(world: &World<'_>, own: &Definition<'_>) -> Option<Warning> {
     let (id, _) = own.service().filter(|it| Services::shares_loopback(it.1))?;
     let all = group(world, id, |_| false);
-    let is_client = |(id, (spec, _)): &(&ServiceId, &(&ServiceSpec, _))| {
-        let words = Definition::Service((*id).clone(), spec).words();
-        words.contains("localhost") || words.contains("127.0.0.1")
-    };
     let agents = BTreeSet::from_iter(all.values().filter_map(|it| it.1));
-    let is_reported = agents.len() > 1 && all.iter().find(is_client)?.0 == id;
+    let is_reported = agents.len() > 1 && first_client(&all)? == id;
     let finding = is_reported.then(|| split(&all, "run"))?;
     Some(match stray(world, id) {
         Some(stray) => finding.with_remedy(format!("restart {stray}, which then joins the others")),

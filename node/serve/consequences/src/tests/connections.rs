@@ -127,7 +127,10 @@ fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
     cluster.apply(&(broker + &hub("")));
     assert!(cluster.standing("/iot/hub").is_empty());
     let elsewhere = hub("constraints = ['hostname == b']");
-    assert_eq!(cluster.plan(&elsewhere), split);
+    assert_eq!(
+        cluster.plan(&elsewhere),
+        ["Refusal LoopbackSplit /iot/broker /iot/hub"]
+    );
     assert!(
         cluster
             .plan(&(elsewhere.clone() + "colocate = false"))
@@ -139,6 +142,22 @@ fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
     assert!(
         cluster.standing("/iot/broker").is_empty()
             && cluster.plan(&(elsewhere + "cpus = 1")).is_empty()
+    );
+}
+
+#[test]
+fn an_update_of_companions_is_not_refused_while_their_agent_is_away() {
+    let hub = |release: u8| companion("hub", &format!("env.URL = 'mqtt://localhost/{release}'"));
+    let store = companion("store", "volumes = [{ path = '/data', source = 'data' }]");
+    let mut cluster = Cluster::new(&["a", "b"]);
+    cluster.apply(&(store + &hub(1)));
+    let home = cluster.agents_of("/iot/store").remove(0);
+    let conn = cluster.agents.remove(&*home).unwrap();
+    cluster.step(shoal_master::Input::SessionClosed(conn));
+    cluster.run(1);
+    assert_eq!(
+        cluster.plan(&hub(2)),
+        ["Warning LoopbackSplit /iot/hub /iot/store"]
     );
 }
 
