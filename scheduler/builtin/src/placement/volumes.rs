@@ -35,7 +35,7 @@ impl VolumeAffinity {
         VolumeAffinity(all.collect())
     }
 
-    /// Excludes every agent, because of the state of this host directory.
+    /// Excludes every agent, because of the state of this host directory or seeded volume.
     pub(crate) fn hold_back(&mut self, path: &str, state: VolumeState) {
         self.0.insert(path.into(), Err(state));
     }

@@ -132,6 +132,23 @@ impl Services {
         })
     }
 
+    /// A volume that a service from after the restore would seed although an agent may have it, and why that is unknown. An
+    /// earlier service does not wait: one absent agent would stop every service that mounts a file.
+    pub(crate) fn doubted_seed<'a>(
+        &self,
+        service: u64,
+        spec: &'a ServiceSpec,
+        fleet: &dyn Fleet,
+    ) -> Option<(&'a str, VolumeState)> {
+        let recovery = fleet.recovery().filter(|it| !it.is_older(service))?;
+        let names = spec.seeds().map(|it| &*it.mount.name);
+        let mut unknown = names.filter(|it| self.volumes.named.get(it).is_none());
+        unknown.find_map(|name| {
+            let spread = Spread::new(&spec.task.constraints).in_fleet(fleet);
+            Some((name, recovery.doubt(name, &spread, fleet)?))
+        })
+    }
+
     /// Why a definition that gives a service its first sized volumes may hide earlier ones. `None` if the service dates
     /// from before the restore, or takes over one that does: its instances wait instead.
     pub fn doubt_of_new(

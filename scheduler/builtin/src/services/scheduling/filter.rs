@@ -50,6 +50,9 @@ impl Services {
         {
             filter.volumes.hold_back(path, why);
         }
+        if let Some((name, why)) = self.doubted_seed(row.number, spec, now.fleet) {
+            filter.volumes.hold_back(name, why);
+        }
         if !filter.is_pinned {
             self.count_instances(&mut filter, row, now);
         }

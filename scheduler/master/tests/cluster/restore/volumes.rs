@@ -520,6 +520,25 @@ fn a_new_volume_waits_until_every_agent_has_reported_or_is_gone() {
 }
 
 #[test]
+fn a_service_from_after_the_backup_seeds_no_volume_that_an_agent_may_have() {
+    let (mut world, written) = (World::new(), sharing(&["/x"], 1));
+    let backup = world.backup();
+    world.apply(written.clone());
+    let first = copies(&world);
+    let (at, found) = leave_idle_volume(&mut world, &written);
+    world.restore(backup);
+    world.connect(1 - at);
+    report_volumes(&mut world, 1 - at, Vec::new());
+    world.pass(60);
+    world.apply(seeded(1));
+    assert!(copies(&world).is_empty());
+    world.connect(at);
+    report_volumes(&mut world, at, found);
+    world.pass(5);
+    assert_eq!(copies(&world), first);
+}
+
+#[test]
 fn a_service_from_after_the_backup_returns_to_its_host_directory() {
     let mount = Mounted {
         at: "/data".into(),
