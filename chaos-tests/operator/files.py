@@ -241,7 +241,10 @@ class Files:
             listed = [it for it in services.values() if it.role not in ("job", "sidecar")]
             return {"services.yaml": {"service": {it.id[1:]: self.native_service(it) for it in listed}} | job}
         declarations = {"external": {"external": True, "name": f"{project.name}_legacy"}, "driver": {"driver": "rexray"}}
+        # In a site, a small directory with files is read-only unless the file chooses a volume, as the warning advises.
+        path = {"directory": f"./{self.source()}", "nested": f"./{self.source()}/db"}.get(services["db"].store)
         compose = {
+            "x-shoal": {"mounts": {path: "volume"}} if path and services["db"].site else {},
             "name": "" if project.origin else project.name,
             "services": {it.name: self.compose_service(it) for it in services.values() if it.role != "job"},
             "volumes": {f"{role}-cache": {} for role, it in services.items() if it.mount == "cache"}
