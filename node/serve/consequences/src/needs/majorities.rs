@@ -132,3 +132,20 @@ pub(super) fn new_lease(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
     };
     Some(finding.about_service(id))
 }
+
+/// Refuses a volume that services with and without `snapshots.failover` begin to share, because it could not fail over.
+pub(super) fn partial_lease(both: &Comparison<'_>, edit: &Edit<'_>) -> Option<Warning> {
+    let is_mixed = |world: &World<'_>, volume: &Arc<str>| {
+        let users = world.all_linked(&Link::Volume(volume.clone()));
+        let specs = users.iter().filter_map(Definition::spec);
+        BTreeSet::from_iter(specs.map(|it| it.supervision().lease.is_some())).len() > 1
+    };
+    let (id, new) = edit.redefined()?.service()?;
+    let mut names = new.named_volumes().map(|it| &it.name);
+    let name = names.find(|it| is_mixed(&both.after, it) && !is_mixed(&both.before, it))?;
+    let message = format!(
+        "the volume {name} could not fail over, because only some of its services have `snapshots.failover`"
+    );
+    let refusal = Warning::refusal(Code::CannotStart, message).about_service(id);
+    Some(refusal.with_remedy("set that key for every service that mounts it, or for none"))
+}

@@ -75,6 +75,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         });
         out.extend(pod_command(edit));
         out.extend(majorities::new_lease(world, edit));
+        out.extend(majorities::partial_lease(both, edit));
     }
     hosts::compare(world, out);
     room::compare(both, out);

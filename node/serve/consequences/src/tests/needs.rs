@@ -285,6 +285,21 @@ fn a_site_fails_a_volume_over_with_a_snapshot_and_a_majority() {
 }
 
 #[test]
+fn a_volume_with_failover_is_shared_only_with_services_that_have_it() {
+    let failover = format!("{VOLUME}\nsnapshots = {{ every = '1h', failover = true }}");
+    let (mut cluster, backup) = (Cluster::new(&["a", "b", "c"]), service("backup", VOLUME));
+    cluster.apply(&service("db", &failover));
+    let is_refused = |cluster: &mut Cluster, text: &str| {
+        cluster
+            .plan(text)
+            .contains(&"Refusal CannotStart /backup".to_owned())
+    };
+    assert!(is_refused(&mut cluster, &backup));
+    cluster.apply(&backup);
+    assert!(!is_refused(&mut cluster, &format!("{backup}\nenv.A = '1'")));
+}
+
+#[test]
 fn a_failover_outside_sites_needs_three_masters_and_stops_without_them() {
     let mut cluster = Cluster::new(&["a", "b", "c"]);
     let db = service(
