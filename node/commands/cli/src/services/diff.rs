@@ -25,8 +25,13 @@ use crate::foreign::{self, plan::stored_apps};
 use crate::output::{Column, OutputForm, print_list, text_at, warn};
 use crate::response::{found, parse, to_json};
 
-/// What `--hide-values` prints for a value.
+/// What is printed for a value that is not shown.
 const HIDDEN: &str = "(hidden)";
+/// The keys below which even a number can be a secret.
+const FREE_FORM: &str =
+    "args arguments base64 cmd command content env environment headers labels parameters variables";
+/// The units of sizes, durations and shares, in lower case.
+const UNITS: &str = "% b k kb kib m mb mib g gb gib t tb tib ms s h d";
 
 /// `shoal diff`.
 #[derive(Args, Clone, Debug)]
@@ -43,6 +48,9 @@ pub struct DiffFlags {
     /// Exit with 1 if a field differs.
     #[arg(long)]
     pub exit_code: bool,
+    /// Show all values, including those that can be secret [default: only numbers, sizes, durations, switches and images]
+    #[arg(long, conflicts_with = "hide_values")]
+    pub show_values: bool,
     /// Show which fields differ, without their values.
     #[arg(long)]
     pub hide_values: bool,
@@ -108,8 +116,10 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
 
 fn print(form: OutputForm, flags: &DiffFlags, mut rows: Vec<Value>) -> Result<(), Failure> {
     for row in &mut rows {
+        let field = text_at(row, "/field");
         for side in ["old", "new"] {
-            if flags.hide_values && !row[side].is_null() {
+            let is_shown = flags.show_values || !flags.hide_values && is_public(&field, &row[side]);
+            if !is_shown && !row[side].is_null() {
                 row[side] = json!(HIDDEN);
             }
         }
@@ -137,6 +147,38 @@ fn print(form: OutputForm, flags: &DiffFlags, mut rows: Vec<Value>) -> Result<()
         true => Err(Failure::new(Exit::Failed, "the definitions differ", "")),
         false => Ok(()),
     }
+}
+
+/// Whether a value cannot be a secret. A variable can be interpolated into any string, and a deployed definition does not
+/// record where, so only strings of a known kind are public.
+fn is_public(field: &str, value: &Value) -> bool {
+    let is_free_form = |key| FREE_FORM.split(' ').any(|it| it == key);
+    if field.split('.').any(is_free_form) {
+        return false;
+    }
+    match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => true,
+        Value::String(text) => {
+            let mut keys = field.rsplit('.').skip_while(|it| *it == "name");
+            keys.next() == Some("image") || is_quantity(text)
+        }
+        Value::Array(all) => all.iter().all(|it| is_public(field, it)),
+        Value::Object(all) => all
+            .iter()
+            .all(|(key, it)| is_public(&format!("{field}.{key}"), it)),
+    }
+}
+
+/// Whether a string is like `512MiB`, `1m30s` or `25%`.
+fn is_quantity(text: &str) -> bool {
+    let is_digit = |c: char| c.is_ascii_digit();
+    let is_unit = |unit: &str| UNITS.split(' ').any(|it| it.eq_ignore_ascii_case(unit));
+    let units = text.split(|c: char| is_digit(c) || c == '.' || c == ' ');
+    let units = Vec::from_iter(units.filter(|it| !it.is_empty()));
+    text.starts_with(is_digit)
+        && !text.ends_with(is_digit)
+        && (1..=3).contains(&units.len())
+        && units.into_iter().all(is_unit)
 }
 
 /// The differences between two versions, by native key. Marathon's field names remain for a version that needs them,
@@ -349,6 +391,28 @@ mod tests {
             "templates.conf.mode 0600",
         ];
         assert_eq!(Vec::from_iter(rows.iter().map(line)), expected);
+    }
+
+    #[test]
+    fn only_values_that_cannot_be_secret_are_public() {
+        for (field, value, expected) in [
+            ("instances", json!(2), true),
+            ("memory", json!("1.5GiB"), true),
+            ("update.watch", json!("1m30s"), true),
+            ("image", json!("web:2"), true),
+            ("sidecars.log.image.name", json!("log:2"), true),
+            ("volumes", json!([{ "size": "1GiB" }]), true),
+            ("env.PIN", json!(1234), false),
+            ("env.image", json!("5s"), false),
+            ("command", json!("serve --password swordfish"), false),
+            ("health.path", json!("1234"), false),
+            ("health.path", json!("3b7d9b1d0b"), false),
+            ("templates.conf.content", json!("5s"), false),
+            ("volumes./etc/key.file.base64", json!("a2V5"), false),
+            ("containers", json!([{ "env": { "PIN": 1234 } }]), false),
+        ] {
+            assert_eq!(is_public(field, &value), expected, "{field} {value}");
+        }
     }
 
     #[test]
