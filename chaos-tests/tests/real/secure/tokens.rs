@@ -180,3 +180,38 @@ fn refuses_the_volume_and_network_of_another_prefix(cluster: &SecureCluster) {
     }
     assert!(as_ci(cluster, &["volumes"]).status.success());
 }
+
+#[test]
+fn an_operator_restarts_scales_and_rolls_back_within_its_prefix() {
+    let cluster = SecureCluster::start(1, 0);
+    let words = |line: &'static str| Vec::from_iter(line.split(' '));
+    let context = format!("--context-file={}", cluster.path("ci.toml").display());
+    let mut create = words("token create ci --role=operator --prefix=/shop");
+    create.push(&context);
+    cluster.run(&create);
+    let file = cluster.path("shop.toml");
+    let path = file.to_str().unwrap();
+    for password in ["swordfish-1", "swordfish-2"] {
+        let keys = format!("command = 'sleep 1000'\ninstances = 0\nenv.PASSWORD = '{password}'");
+        let text = format!("[service.'shop/web']\n{keys}\n[service.'bank/web']\n{keys}");
+        fs::write(&file, text).unwrap();
+        cluster.run(&["apply", "--wait", path]);
+    }
+    for (arguments, refusal) in [
+        (words("rollback --force /shop/web 1 -o json"), ""),
+        (words("scale --force /shop/web 1 -o json"), ""),
+        (words("restart --force /shop/web -o json"), ""),
+        (words("restart --force /shop -o json"), ""),
+        (words("scale /bank/web 1"), "is limited to /shop"),
+        (words("stop --force /shop/web"), "has the role operator"),
+        (words("secret get /shop/db"), "has the role operator"),
+        (vec!["apply", path], "has the role operator"),
+    ] {
+        let output = as_ci(&cluster, &arguments);
+        let text = said(&output);
+        let is_expected = output.status.success() == refusal.is_empty() && text.contains(refusal);
+        assert!(is_expected, "{arguments:?}: {text}");
+        assert!(!text.contains("swordfish"), "{arguments:?}: {text}");
+    }
+    cluster.end();
+}

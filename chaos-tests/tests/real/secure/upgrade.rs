@@ -84,6 +84,9 @@ fn a_backup_with_a_dark_site_is_restored_with_its_secrets_and_tokens() {
             let output = whoami.output().unwrap();
             assert_eq!(output.status.success(), is_valid, "{}", said(&output));
         }
+        let created = cluster.output(&["token", "create", "on-call", "--role=operator"]);
+        assert_eq!(created.status.success(), finalized, "{}", said(&created));
+        assert_eq!(said(&created).contains("format level 6"), !finalized);
         if !finalized {
             finalize(&cluster);
         }

@@ -244,7 +244,7 @@ pub struct SsoRule {
     pub subject: Option<String>,
     /// Claims that must all match. A list matches if one of its items does.
     pub claims: BTreeMap<String, String>,
-    /// `admin`, `deployer`, `viewer` or `metrics`.
+    /// `admin`, `deployer`, `operator`, `viewer` or `metrics`.
     pub role: String,
     /// The path that its tokens are limited to.
     pub prefix: Option<String>,

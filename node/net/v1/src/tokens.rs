@@ -40,7 +40,7 @@ pub struct TokenExtension {
 pub struct NewToken {
     /// Unique among the tokens that have not expired.
     pub name: String,
-    /// `admin`, `deployer`, `viewer` or `metrics`.
+    /// `admin`, `deployer`, `operator`, `viewer` or `metrics`.
     pub role: String,
     /// The path that it is limited to.
     #[serde(default)]

@@ -4,10 +4,10 @@
 //! privileges and their secrets. It also filters what it shows.
 
 use http::{Method, Request};
-use shoal_auth::authorize::{Caller, Denied};
+use shoal_auth::authorize::{Caller, Denied, Policy};
 
 use crate::route::Route;
-use crate::route::needs::Need;
+use crate::route::needs::{Need, OPERATE};
 use crate::state::Api;
 
 /// Registers a request with the audit log, and checks its caller's token and the ACLs against its
@@ -23,8 +23,24 @@ pub fn admit<Body>(
 ) -> Result<(), Denied> {
     crate::audit::begin(caller, route, request);
     check_token(caller, route, request.method(), request.uri().path())?;
+    check_acl(&api.policy, caller, route, request.method())
+}
+
+/// Checks a caller against the ACL column of a route. For a token, that is a check of its role.
+///
+/// # Errors
+/// [`Denied`].
+pub fn check_acl(
+    policy: &Policy,
+    caller: &Caller,
+    route: &Route,
+    method: &Method,
+) -> Result<(), Denied> {
     let (action, object) = route.acl;
-    api.policy.authorize(caller, action, object)
+    match route.need(method) == OPERATE {
+        true => policy.authorize(&caller.as_manager(), action, object),
+        false => policy.authorize(caller, action, object),
+    }
 }
 
 /// Checks a caller's token, if it has one, against a route. `path` is for the message.
@@ -79,7 +95,7 @@ mod tests {
     use crate::identity;
     use crate::route::{Door, Endpoint, Own, Routed, paths, route};
     use shoal_auth::acls::Acls;
-    use shoal_auth::authorize::{Policy, Reach};
+    use shoal_auth::authorize::Reach;
     use shoal_auth::credentials::{Credentials, Realm};
     use shoal_master_shell::drive::tunnels::Tunnels;
     use shoal_master_shell::status_cache::StatusCache;

@@ -152,6 +152,7 @@ pub fn job(
     (name, spec): (&JobName, &JobSpec),
     demands: &[Demand],
 ) -> Result<(), Denied> {
+    let caller = &caller.as_manager();
     let action = format_args!("change the job '{name}'");
     caller.check_prefix(action, |prefix| prefix.covers_name(name.as_str()))?;
     run_as(policy, caller, spec.task.user.as_deref())?;
@@ -197,6 +198,7 @@ pub fn serve(
     id: &ServiceId,
     spec: &ServiceSpec,
 ) -> Result<(), Denied> {
+    let caller = &caller.as_manager();
     caller.may_change(id.as_str())?;
     Workload::of_service(spec).try_for_each(|task| caller.may_run(&task))?;
     let mut users = spec.users();
@@ -235,6 +237,7 @@ pub fn define(
     new: &ServiceSpec,
     old: Option<&ServiceSpec>,
 ) -> Result<(), Denied> {
+    let caller = &caller.as_manager();
     let known = old.map_or(&[][..], |old| &old.dependencies);
     depend(caller, &new.dependencies, known)?;
     publish(caller, new, old)?;

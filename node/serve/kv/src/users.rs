@@ -67,7 +67,10 @@ impl User {
                 "a password has 1 to {ZOOKEEPER_CREDENTIAL_BYTES} printable ASCII characters"
             ));
         }
-        if TokenRole::named(&role) < Some(TokenRole::Viewer) {
+        if !matches!(
+            TokenRole::named(&role),
+            Some(TokenRole::Viewer | TokenRole::Deployer | TokenRole::Admin)
+        ) {
             return Err("a user's role is admin, deployer or viewer".to_owned());
         }
         if prefix
@@ -201,6 +204,20 @@ impl<'a> Users<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_is_no_operator() {
+        let request = NewKvUser {
+            role: "operator".to_owned(),
+            prefix: None,
+            password: "secret".to_owned(),
+        };
+        let refused = User::new(&ClusterKey::generate(), "ann", request).err();
+        assert_eq!(
+            refused.unwrap(),
+            "a user's role is admin, deployer or viewer"
+        );
+    }
 
     #[test]
     fn a_password_opens_only_under_its_name_role_and_prefix() {

@@ -19,6 +19,8 @@ pub enum TokenRole {
     Metrics,
     /// Reads state, logs and sandbox files.
     Viewer,
+    /// Restarts, scales and rolls back services.
+    Operator,
     /// Manages services, jobs, runs, frameworks and secrets, and runs commands in tasks.
     Deployer,
     /// Manages the cluster. With a prefix it equals a deployer.
@@ -27,9 +29,10 @@ pub enum TokenRole {
 
 impl TokenRole {
     /// All roles, the weakest first.
-    pub const ALL: [TokenRole; 4] = [
+    pub const ALL: [TokenRole; 5] = [
         TokenRole::Metrics,
         TokenRole::Viewer,
+        TokenRole::Operator,
         TokenRole::Deployer,
         TokenRole::Admin,
     ];
@@ -39,6 +42,7 @@ impl TokenRole {
         match self {
             TokenRole::Metrics => "metrics",
             TokenRole::Viewer => "viewer",
+            TokenRole::Operator => "operator",
             TokenRole::Deployer => "deployer",
             TokenRole::Admin => "admin",
         }
@@ -282,6 +286,22 @@ mod tests {
             let may = |user| caller(&record).may_run(&Workload::of_user(user)).is_ok();
             assert_eq!((may("root"), may("www")), (expected, true), "{record:?}");
         }
+    }
+
+    #[test]
+    fn an_operator_manages_tasks_with_secrets_that_it_may_not_read() {
+        let operator = caller(&record("operator", Some("/shop")));
+        assert!(
+            operator
+                .may_use_secret(SecretUse::Read, "/shop/db")
+                .is_err()
+        );
+        let manager = operator.as_manager();
+        let may = |name| manager.may_use_secret(SecretUse::Mount, name).is_ok();
+        assert_eq!((may("/shop/db"), may("/bank/db")), (true, false));
+        assert!(manager.may_run(&Workload::of_user("root")).is_err());
+        let viewer = caller(&record("viewer", None));
+        assert_eq!(viewer.as_manager(), viewer);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! A caller without a token passes every check, and is subject to the ACLs instead.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::authorize::{Caller, Denied};
 use crate::grant::{SecretUse, TokenRole};
@@ -13,6 +14,23 @@ impl Caller {
     /// The prefix of its token.
     pub fn prefix(&self) -> Option<&Prefix> {
         self.grant.as_ref()?.prefix.as_ref()
+    }
+
+    /// Whether its token has the role `operator`.
+    pub fn is_operator(&self) -> bool {
+        let grant = self.grant.as_ref();
+        grant.is_some_and(|grant| grant.role == TokenRole::Operator)
+    }
+
+    /// The caller for a check of which workloads it may manage. An operator manages the same ones as a deployer, and the
+    /// route table limits what it does to them. Never use the result to decide what a response shows.
+    #[must_use]
+    pub fn as_manager(&self) -> Caller {
+        let mut manager = self.clone();
+        if let Some(grant) = manager.grant.as_mut().filter(|_| self.is_operator()) {
+            Arc::make_mut(grant).role = TokenRole::Deployer;
+        }
+        manager
     }
 
     /// Whether its token has a prefix or may not run tasks as root.

@@ -2,6 +2,7 @@
 //! service the volumes of its image.
 
 use serde_json::{Value, json};
+use shoal_auth::grant::TokenRole;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -31,6 +32,11 @@ pub(super) fn plan(client: &Client, id: &str, force: bool) -> Result<Option<Appl
     }) else {
         return Ok(None);
     };
+    // An operator may not deploy a new definition.
+    let session = client.get("/shoal/v1/session");
+    if session.is_ok_and(|it| it["role"] == TokenRole::Operator.as_str()) {
+        return Ok(None);
+    }
     let deployed = service.clone();
     let (mut workload, mut request) = (
         Workload::Service(Box::new(service)),

@@ -124,9 +124,9 @@ impl Node {
         let from = "127.0.0.1:1".parse().unwrap();
         let caller = caller(&self.api, door, Some(&routed), from, &request).await;
         let caller = caller.map_err(|reply| reply.status().as_u16())?;
-        let (action, object) = routed.route.acl;
-        access::check_token(&caller, routed.route, request.method(), path)
-            .and_then(|()| self.api.policy.authorize(&caller, action, object))
+        let (row, method) = (routed.route, request.method());
+        access::check_token(&caller, row, method, path)
+            .and_then(|()| access::check_acl(&self.api.policy, &caller, row, method))
             .map_err(|_| 403_u16)?;
         Ok(caller)
     }

@@ -18,8 +18,8 @@ use shoal_spec::operations::Verb;
 use super::chaos::ChaosRoute;
 use super::kv::KvRoute;
 use super::needs::{
-    ADMIN, ANY, CHAOS, DEPLOY, HOST, MASTER, METRICS, OBSERVE, PUBLIC, READ, VIEW, VIEW_ALL, admin,
-    all, get, some,
+    ADMIN, ANY, CHAOS, DEPLOY, HOST, MASTER, METRICS, OBSERVE, OPERATE, PUBLIC, READ, VIEW,
+    VIEW_ALL, admin, all, get, some,
 };
 use super::orders::{
     AgentVerb, Deployments, HostSession, ImageRoute, JobVerb, MachineVerb, Members, RebootRoute,
@@ -74,9 +74,9 @@ pub(super) const NATIVE: &[Route] = routes! {
     identity => {
         GET  "leader"                      ANY    OBSERVE        Method Writes Node All  "leader"      => Endpoint::Leader;
         POST "apply"                       DEPLOY READ           Method Writes Node All  "apply"       => Endpoint::Apply;
-        POST "services/{service}/scale"    DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Scale, id);
-        POST "services/{service}/restart"  DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Restart, id);
-        POST "services/{service}/rollback" DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Rollback, id);
+        POST "services/{service}/scale"    OPERATE some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Scale, id);
+        POST "services/{service}/restart"  OPERATE some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Restart, id);
+        POST "services/{service}/rollback" OPERATE some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Rollback, id);
         POST "services/{service}/promote"  DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Promote, id);
         POST "services/{service}/stop"     DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::Stop, id);
         POST "groups/{group}/stop"         DEPLOY some(RunTasks) Method Writes Node Cors "deployments" id => Endpoint::Service(ServiceVerb::StopGroup, id);
@@ -183,10 +183,10 @@ pub(super) const NATIVE: &[Route] = routes! {
     }
     Endpoint::Local => {
         GET  "site/services/{service}"          VIEW   READ                  Method Writes  Both Cors "sites" id => LocalRoute::Progress(id);
-        POST "site/services/{service}/restart"  DEPLOY some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Restart, id);
-        POST "site/services/{service}/rollback" DEPLOY some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Rollback, id);
-        POST "site/services/{service}/suspend"  DEPLOY some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Suspend, id);
-        POST "site/services/{service}/resume"   DEPLOY some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Resume, id);
+        POST "site/services/{service}/restart"  OPERATE some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Restart, id);
+        POST "site/services/{service}/rollback" OPERATE some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Rollback, id);
+        POST "site/services/{service}/suspend"  OPERATE some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Suspend, id);
+        POST "site/services/{service}/resume"   OPERATE some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Resume, id);
         POST "site/services/{service}/clear"    DEPLOY some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::Act(Action::Clear, id);
         POST "site/jobs/{job}/run"              DEPLOY some(RunTasks)        Method Handler Both Cors "sites" id => LocalRoute::RunJob(id);
         GET  "site/runs/{task}"                 VIEW   READ                  Method Writes  Both Cors "sites" id => LocalRoute::Run(id);
@@ -224,10 +224,10 @@ pub(super) const NATIVE: &[Route] = routes! {
     }
     Endpoint::Projects => {
         POST "projects/{project}/apply"    DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Apply, id);
-        POST "projects/{project}/restart"  DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Restart, id);
-        POST "projects/{project}/suspend"  DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Suspend, id);
-        POST "projects/{project}/resume"   DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Resume, id);
-        POST "projects/{project}/rollback" DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Rollback, id);
+        POST "projects/{project}/restart"  OPERATE some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Restart, id);
+        POST "projects/{project}/suspend"  OPERATE some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Suspend, id);
+        POST "projects/{project}/resume"   OPERATE some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Resume, id);
+        POST "projects/{project}/rollback" OPERATE some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Rollback, id);
         POST "projects/{project}/stop"     DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Stop, id);
         GET  "apply-sets/{set}"            VIEW   READ           Method Writes Node All "deployments" id => ProjectRoute::Set(id);
         POST "apply-sets/{set}/prune"      DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Prune(id);
@@ -245,7 +245,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "site-rollouts/{name}"          VIEW   READ Method Writes Node All "deployments" id => RolloutRoute::One(id);
         POST "site-rollouts/{name}/pause"    DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Pause, id);
         POST "site-rollouts/{name}/resume"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Resume, id);
-        POST "site-rollouts/{name}/rollback" DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Rollback, id);
+        POST "site-rollouts/{name}/rollback" OPERATE READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Rollback, id);
         POST "site-rollouts/{name}/remove"   DEPLOY READ Method Writes Node All "deployments" id => RolloutRoute::Steer(RolloutVerb::Remove, id);
     }
     |it| Endpoint::Ours(Ours::Images(it)) => {

@@ -31,6 +31,8 @@ pub(crate) const ANY: Need = Need::Scoped(TokenRole::Metrics);
 pub(crate) const METRICS: Need = Need::Cluster(TokenRole::Metrics);
 pub(crate) const VIEW: Need = Need::Scoped(TokenRole::Viewer);
 pub(crate) const VIEW_ALL: Need = Need::Cluster(TokenRole::Viewer);
+/// The handler must take no definition from the request, and return none.
+pub(crate) const OPERATE: Need = Need::Scoped(TokenRole::Operator);
 pub(crate) const DEPLOY: Need = Need::Scoped(TokenRole::Deployer);
 pub(crate) const DEPLOY_ALL: Need = Need::Cluster(TokenRole::Deployer);
 pub(crate) const ADMIN: Need = Need::Cluster(TokenRole::Admin);

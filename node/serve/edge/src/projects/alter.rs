@@ -31,7 +31,12 @@ pub(super) fn restart(project: &Project, force: bool) -> Result<Draft, Box<Reply
             project.deployment(change, (id, row), Wanted::Restart, others(force))?,
         );
     }
-    for (id, workload) in moved_builds(project, &services, &mut findings) {
+    // A new build is a new definition.
+    let moved = match project.caller.is_operator() {
+        true => Vec::new(),
+        false => moved_builds(project, &services, &mut findings),
+    };
+    for (id, workload) in moved {
         let mut request = Apply {
             force,
             ..Apply::default()

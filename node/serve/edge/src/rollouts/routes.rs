@@ -57,9 +57,10 @@ async fn serve(
     let (parts, incoming) = request.into_parts();
     let mut applied = None;
     if parts.method == Method::POST {
-        let allowed =
-            api.policy
-                .authorize(caller, Action::Ruled(List::RunTasks), Object::Something);
+        let action = Action::Ruled(List::RunTasks);
+        let allowed = api
+            .policy
+            .authorize(&caller.as_manager(), action, Object::Something);
         allowed.map_err(|denied| reply::forbidden(&denied))?;
         page::refuse_form(&parts.headers)?;
         let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
@@ -278,10 +279,11 @@ impl Call {
             RolloutVerb::Pause | RolloutVerb::Resume => Vec::new(),
         };
         let (findings, name) = (self.review.conclude(findings)?, target.name.clone());
-        Ok((
-            made(rollout.describe(target), findings),
-            Some((name, rollout)),
-        ))
+        let mut described = rollout.describe(target);
+        if self.caller.is_operator() {
+            described.wanted.definition.clear();
+        }
+        Ok((made(described, findings), Some((name, rollout))))
     }
 }
 

@@ -57,7 +57,7 @@ fn may_call(call: &Call<'_>, route: &Route, method: &str) -> bool {
         (Action::Ruled(list), Some(acls)) => {
             acls.allow(list, call.caller.principal.as_ref(), object)
         }
-        _ => policy.authorize(call.caller, action, object).is_ok(),
+        _ => access::check_acl(&policy, call.caller, route, &method).is_ok(),
     };
     by_rules && access::check_token(call.caller, route, &method, "").is_ok()
 }

@@ -117,3 +117,28 @@ async fn every_decision_is_as_recorded() {
         "a decision changed: run `SHOAL_WRITE_DECISIONS=1 cargo test -p shoal-serve-core decision` and review the diff"
     );
 }
+
+#[tokio::test]
+async fn an_operator_is_a_viewer_that_restarts_scales_and_rolls_back() {
+    let node = Node::new(false, None);
+    let expected = [
+        "projects/project/restart",
+        "projects/project/resume",
+        "projects/project/rollback",
+        "projects/project/suspend",
+        "services/service/restart",
+        "services/service/rollback",
+        "services/service/scale",
+        "site-rollouts/name/rollback",
+        "site/services/service/restart",
+        "site/services/service/resume",
+        "site/services/service/rollback",
+        "site/services/service/suspend",
+    ];
+    let expected = BTreeSet::from(expected.map(|it| format!("POST /shoal/v1/{it}")));
+    for prefix in [None, Some("/shop")] {
+        let viewer = node.admitted(Some(&node.token("viewer", prefix))).await;
+        let operator = node.admitted(Some(&node.token("operator", prefix))).await;
+        assert_eq!(operator, &viewer | &expected);
+    }
+}

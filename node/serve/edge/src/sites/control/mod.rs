@@ -154,12 +154,10 @@ impl Control {
                     it.covers_task(framework, id)
                 }),
         })?;
-        allowed(
-            self.caller
-                .may_run(&Workload::of_task(&task.spec, &task.framework_user)),
-        )?;
+        let caller = self.caller.as_manager();
+        allowed(caller.may_run(&Workload::of_task(&task.spec, &task.framework_user)))?;
         allowed(self.api.policy.authorize(
-            &self.caller,
+            &caller,
             Action::Ruled(List::RunTasks),
             Object::Named(user_of(task)),
         ))

@@ -110,6 +110,7 @@ pub(super) async fn sso(call: &Call<'_>, route: SsoRoute) -> Outcome {
             // A rule can grant exactly what a token can have.
             tokens::record(rules::token_request(&name, &rule), &Token::generate(), 0)
                 .map_err(invalid)?;
+            tokens::require_level(call, &rule.role).await?;
             let findings = rules::admits_other_owners(&rule).then(|| {
                 let message = format!("the subject of rule {name} also admits other owners whose names start the same way");
                 Warning::new(Code::RuleTooBroad, message).with_remedy(

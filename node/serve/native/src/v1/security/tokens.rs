@@ -43,6 +43,7 @@ pub(super) async fn tokens(call: &Call<'_>, route: TokenRoute) -> Outcome {
             let token = Token::generate();
             let record = record(call.json()?, &token, now);
             let record = record.map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+            require_level(call, &record.role).await?;
             if record.allow_container_root {
                 cluster::require_confinement(call).await?;
             }
@@ -88,6 +89,14 @@ pub(super) async fn tokens(call: &Call<'_>, route: TokenRoute) -> Outcome {
     }
 }
 
+/// Refuses a role that the cluster's format level cannot store.
+pub(super) async fn require_level(call: &Call<'_>, role: &str) -> Result<(), Box<Reply>> {
+    if TokenRole::named(role) == Some(TokenRole::Operator) {
+        volume_data::view_with(call, shoal_api::Feature::Rules6).await?;
+    }
+    Ok(())
+}
+
 /// Validates the name of a token, or of a provider or a rule of single sign-on.
 pub(super) fn check_name(kind: &str, name: &str) -> Result<(), String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
@@ -107,8 +116,8 @@ pub(super) fn record(request: NewToken, token: &Token, now: i64) -> Result<ApiTo
     let publish_ports = publish_ports(&request)?;
     check_name("token", &request.name)?;
     let role = TokenRole::named(&request.role);
-    let role = role.ok_or("a token's role is admin, deployer, viewer or metrics")?;
-    if (request.allow_root || request.allow_container_root) && role < TokenRole::Deployer {
+    let role = role.ok_or("a token's role is admin, deployer, operator, viewer or metrics")?;
+    if (request.allow_root || request.allow_container_root) && role < TokenRole::Operator {
         return Err(format!(
             "the role {} runs no tasks, so it cannot be allowed root",
             role.as_str()
@@ -169,10 +178,10 @@ fn expiry(request: TokenExtension, now: i64) -> Result<Option<i64>, String> {
 
 /// Validates the range of ports in a request.
 fn publish_ports(request: &NewToken) -> Result<Vec<u32>, &'static str> {
-    let deploys = TokenRole::named(&request.role) >= Some(TokenRole::Deployer);
+    let manages = TokenRole::named(&request.role) >= Some(TokenRole::Operator);
     match request.publish_ports {
         None => Ok(Vec::new()),
-        Some(_) if !deploys => Err("only the roles deployer and admin can publish ports"),
+        Some(_) if !manages => Err("only the roles operator, deployer and admin can publish ports"),
         Some(_) if request.prefix.is_none() => {
             Err("a range of ports needs a prefix; a token without a prefix may publish any port")
         }

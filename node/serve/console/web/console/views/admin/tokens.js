@@ -13,6 +13,7 @@ import { DAY, ShownOnce, WithTls } from "./credentials.js";
 const REVOKE = "POST tokens/{token}/revoke";
 const ROLES = {
   viewer: "reads state, logs and files",
+  operator: "also restarts, scales and rolls back",
   deployer: "also manages workloads and secrets",
   admin: "also manages the cluster",
   metrics: "reads only metrics",
