@@ -98,17 +98,26 @@ impl Proxies {
         self.proxy_protocol && self.contains(socket)
     }
 
-    /// Whether the peer's forwarding headers are kept.
+    /// Whether the peer's forwarding headers are kept. A balancer that relays TCP passes on those of its clients.
     pub fn trusts(&self, peer: &Peer) -> bool {
-        peer.relay != Relay::Unnamed && self.contains(peer.ip)
+        let wrote_headers = match peer.relay {
+            Relay::None => !self.proxy_protocol,
+            Relay::Named(_) => true,
+            Relay::Unnamed => false,
+        };
+        wrote_headers && self.contains(peer.ip)
     }
 
     /// The last address in a rewritten request's chain that is not a trusted proxy. It replaces `X-Real-IP`, unless
     /// the proxy has named no client.
     pub fn client(&self, peer: &Peer, headers: &mut HeaderMap) -> ClientAddress {
-        let (mut ip, mut is_known) = (peer.ip, peer.relay != Relay::Unnamed);
+        let mut ip = peer.ip;
+        let mut is_known = match peer.relay {
+            Relay::None => !self.contains(ip),
+            Relay::Named(_) => true,
+            Relay::Unnamed => false,
+        };
         if self.trusts(peer) {
-            is_known = peer.relay != Relay::None;
             let chain = headers.get("x-forwarded-for").into_iter();
             let hops = chain.flat_map(|it| it.as_bytes().rsplit(|byte| *byte == b','));
             // The last hop is the peer.

@@ -44,7 +44,11 @@ async fn an_unknown_client_passes_no_allowlist_and_is_reported() {
     let outside = format!("PROXY TCP4 192.0.2.8 127.0.0.1 1 80\n{forged}");
     let causes =
         |rig: &Rig| Vec::from_iter(rig.ingress.status().problems.iter().map(|it| it.cause()));
-    for unknown in [GET.to_owned(), format!("PROXY UNKNOWN\n{forged}")] {
+    for unknown in [
+        GET.to_owned(),
+        forged.clone(),
+        format!("PROXY UNKNOWN\n{forged}"),
+    ] {
         assert_eq!(rig.ask(&unknown).await.status().await, "403");
         assert_eq!(causes(&rig), [Cause::UnknownClient]);
         assert_eq!(rig.ask(&outside).await.status().await, "403");
@@ -52,8 +56,9 @@ async fn an_unknown_client_passes_no_allowlist_and_is_reported() {
     }
     assert_eq!(rig.ask("PROXY TCP4 nonsense\n").await.head().await, "");
     rig.change(|it| it.refuses_unknown_clients = false);
-    let _client = rig.ask(GET).await;
-    rig.accept().await;
+    let _client = rig.ask(&forged).await;
+    let head = rig.accept().await.1;
+    assert!(head.contains("x-forwarded-for: 127.0.0.1\n"), "{head}");
     rig.change(|it| it.trusted_proxies.clear());
     assert_eq!(rig.ask(&outside).await.status().await, "400");
 }

@@ -70,7 +70,7 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
         };
         let mut message = format!("the ingress on {}: {}", first.agent, first.error);
         if first.cause == Some(IngressFailureCause::UnknownClient) {
-            message += "; make it send `X-Forwarded-For`, or the PROXY protocol with `shoal ingress enable --proxy-protocol`";
+            message += "; make it send the PROXY protocol with `shoal ingress enable --proxy-protocol`, or `X-Forwarded-For` with `--proxy-protocol=false`";
         }
         problems.push(new(Error, condition, message));
     }
