@@ -61,6 +61,7 @@ def grants(cluster: Cluster, zone: AcmeZone) -> None:
     refused(cluster, "admin", team, "ingress", "wildcard", "set", f"*.blog.{ZONE}", "--prefix=/blog")
     refused(cluster, "not granted", team, "apply", service(cluster, "blog/web", "*.blog"))
     refused(cluster, "not granted", team, "apply", service(cluster, "blog/web", "www.blog", issuer="dns"))
+    refused(cluster, "reserved for another team", team, "apply", service(cluster, "blog/web", "news"))
     refused(cluster, WILDCARD, "ingress", "issuer", "remove", "dns")
     refused(cluster, "/shop/any", "ingress", "wildcard", "remove", WILDCARD)
 

@@ -486,6 +486,22 @@ fn wildcards_and_issuers_need_a_grant() {
 }
 
 #[test]
+fn an_earlier_grant_leaves_other_services_only_the_names_that_they_have() {
+    let mut cluster = Cluster::new(&[(None, named("a.shop.test")), (None, named("b.shop.test"))]);
+    cluster.grant_wildcard("/s0");
+    let ((owner, a), (other, b)) = (&cluster.services[0], &cluster.services[1]);
+    for (service, old, new, is_refused) in [
+        (owner, None, a, false),
+        (other, Some(b), b, false),
+        (other, Some(b), a, true),
+        (other, None, b, true),
+    ] {
+        let refusal = cluster.settings.change_refusal(service, old, new);
+        assert_eq!(refusal.is_some(), is_refused, "{service}: {refusal:?}");
+    }
+}
+
+#[test]
 fn only_the_rate_limit_of_an_account_delays_its_other_names() {
     let mut cluster = Cluster::new(&[(Some("oslo"), named("a.shop.test"))]);
     cluster.grant_wildcard("/");

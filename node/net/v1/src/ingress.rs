@@ -237,7 +237,7 @@ pub struct IngressWildcard {
     pub issuer: Option<String>,
     /// The site whose agents hold its key. Absent for the agents that are not confined to a site.
     pub site: Option<String>,
-    /// Whether other services are refused the names that it matches.
+    /// Always true, whatever a request says: other services are refused the names that it matches.
     #[serde(default)]
     pub reserved: bool,
 }

@@ -122,8 +122,9 @@ fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict>
 fn check_grants(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict> {
     let settings: Settings = state.records.get(Settings::NAME).unwrap_or_default();
     let refusal = changes.iter().find_map(|it| {
+        let old = state.services.service(&it.service).map(|row| &*row.spec);
         Some((
-            settings.refusal(&it.service, it.wanted.spec()?)?,
+            settings.change_refusal(&it.service, old, it.wanted.spec()?)?,
             &it.service,
         ))
     });

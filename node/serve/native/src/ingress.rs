@@ -128,7 +128,7 @@ fn wildcard(grant: WildcardGrant, sight: &Sight) -> Option<IngressWildcard> {
         prefixes: visible(grant.prefixes, sight)?,
         issuer: grant.issuer,
         site: grant.site,
-        reserved: grant.is_reserved,
+        reserved: true,
     })
 }
 

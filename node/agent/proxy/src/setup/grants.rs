@@ -1,6 +1,6 @@
 //! Named issuers and wildcards, and the services to which an administrator has granted them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_auth::prefix::Prefix;
@@ -68,7 +68,8 @@ pub struct WildcardGrant {
     /// The site whose agents hold its key. Absent for the agents that are not confined to a site.
     #[prost(string, optional, tag = "3")]
     pub site: Option<String>,
-    /// Whether other services are refused the names that it matches.
+    /// Whether no other service has a name that it matches. Under a grant from before 0.6.0, other services may keep
+    /// the names that they have.
     #[prost(bool, tag = "150")]
     pub is_reserved: bool,
 }
@@ -98,6 +99,12 @@ fn covers(prefixes: &[String], service: &ServiceId) -> bool {
     prefixes
         .iter()
         .any(|it| it == "/" || Prefix::parse(it).is_ok_and(|it| it.covers(service.as_str())))
+}
+
+fn hosts(spec: &ServiceSpec) -> BTreeSet<String> {
+    let entries = exposures(spec).into_iter().flat_map(|it| it.1.hostnames);
+    let locations = entries.filter_map(|it| Location::parse(&it));
+    locations.map(|it| it.host).collect()
 }
 
 impl Settings {
@@ -144,10 +151,8 @@ impl Settings {
         let wildcard = wildcard_of(host).unwrap_or_default();
         let any = self.wildcards.get(&wildcard);
         let grant = any.filter(|it| covers(&it.prefixes, service));
-        if host != wildcard && grant.is_none() && any.is_some_and(|it| it.is_reserved) {
-            return Err(format!(
-                "{service} cannot use {host}: the names under {wildcard} are reserved for another team"
-            ));
+        if any.is_some_and(|it| it.is_reserved) {
+            self.check_reservation(service, host)?;
         }
         let site = spec.site().map(|policy| &*policy.site);
         let holds_key = grant.is_some_and(|it| it.site.as_deref() == site);
@@ -186,6 +191,31 @@ impl Settings {
         Ok(Choice {
             subject,
             issuer: issuer.map(str::to_owned),
+        })
+    }
+
+    fn check_reservation(&self, service: &ServiceId, host: &str) -> Result<(), String> {
+        let wildcard = wildcard_of(host).unwrap_or_default();
+        match self.wildcards.get(&wildcard) {
+            Some(grant) if host != wildcard && !covers(&grant.prefixes, service) => Err(format!(
+                "{service} cannot use {host}: the names under {wildcard} are reserved for another team"
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Why a service may not change from `old` to `new`.
+    pub fn change_refusal(
+        &self,
+        service: &ServiceId,
+        old: Option<&ServiceSpec>,
+        new: &ServiceSpec,
+    ) -> Option<String> {
+        self.refusal(service, new).or_else(|| {
+            let added = &hosts(new) - &old.map(hosts).unwrap_or_default();
+            added
+                .iter()
+                .find_map(|it| self.check_reservation(service, it).err())
         })
     }
 

@@ -181,8 +181,7 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
         |verb: &str, body: Option<_>| client.send("POST", &format!("{PATH}/{verb}"), body.as_ref());
     let grant = |change: Change| -> Result<(), Failure> {
         let document = client.send("POST", &change.path, change.body.as_ref())?;
-        let reservation = change.reservation(&read(&document)?);
-        confirm(form, &document, &(change.text + reservation))
+        confirm(form, &document, &change.text)
     };
     let document = match command.clone() {
         IngressCommand::Issuer(command) => return grant(command.into_change()),

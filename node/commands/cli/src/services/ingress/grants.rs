@@ -70,7 +70,7 @@ pub struct IssuerFlags {
 /// `shoal ingress wildcard`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum WildcardCommand {
-    /// Grant a wildcard, or replace its grant.
+    /// Grant a wildcard and reserve its names, or replace its grant.
     Set {
         /// Such as '*.example.org'.
         name: String,
@@ -83,9 +83,6 @@ pub enum WildcardCommand {
         /// Give its key only to the agents of this site.
         #[arg(long, value_name = "NAME")]
         site: Option<String>,
-        /// Refuse the names under it to all other services.
-        #[arg(long)]
-        reserve: bool,
     },
     /// Remove a wildcard that no service has as a host name.
     Remove {
@@ -99,8 +96,6 @@ pub(super) struct Change {
     pub path: String,
     pub body: Option<Value>,
     pub text: String,
-    /// The wildcard that it grants.
-    wildcard: Option<String>,
 }
 
 impl Change {
@@ -111,24 +106,8 @@ impl Change {
         };
         Change {
             path: grant_path(kind, name, verb),
-            wildcard: body.as_ref().map(|_| name.to_ascii_lowercase()),
             body,
             text: format!("{kind} {name} is {result}\n"),
-        }
-    }
-
-    /// What the stored grant of a wildcard means for other teams.
-    pub fn reservation(&self, ingress: &Ingress) -> &'static str {
-        match self
-            .wildcard
-            .as_ref()
-            .and_then(|it| ingress.wildcards.get(it))
-        {
-            None => "",
-            Some(grant) if grant.reserved => "the names under it are reserved for these services\n",
-            Some(_) => {
-                "it reserves no names: other teams can use those under it, unless you add --reserve\n"
-            }
         }
     }
 }
@@ -166,13 +145,12 @@ impl WildcardCommand {
                 prefix: prefixes,
                 issuer,
                 site,
-                reserve,
             } => {
                 let grant = IngressWildcard {
                     prefixes,
                     issuer,
                     site,
-                    reserved: reserve,
+                    reserved: true,
                 };
                 Change::new("wildcard", &name, Some(to_json(&grant)))
             }
@@ -189,12 +167,11 @@ const ISSUERS: [ColumnOf<(String, IngressIssuer)>; 5] = [
     ColumnOf::new("SERVER", |row| row.1.acme.clone()),
 ];
 
-const WILDCARDS: [ColumnOf<(String, IngressWildcard)>; 5] = [
+const WILDCARDS: [ColumnOf<(String, IngressWildcard)>; 4] = [
     ColumnOf::new("WILDCARD", |row| row.0.clone()),
     ColumnOf::new("ISSUER", |row| row.1.issuer.clone().unwrap_or_default()),
     ColumnOf::new("GRANTED TO", |row| row.1.prefixes.join(",")),
     ColumnOf::new("SITE", |row| row.1.site.clone().unwrap_or_default()),
-    ColumnOf::new("RESERVED", |row| row.1.reserved.to_string()),
 ];
 
 /// The tables of issuers and wildcards that have rows.

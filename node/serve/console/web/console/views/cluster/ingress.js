@@ -44,8 +44,8 @@ function grants({ issuers, wildcards }) {
   const rows = [
     ...Object.entries(issuers ?? {}).map(([name, { acme, dns_zone: zone, prefixes }]) =>
       ({ name, prefixes, detail: `${zone ? `DNS-01 in ${zone}` : "HTTP-01"} at ${acme}` })),
-    ...Object.entries(wildcards ?? {}).map(([name, { issuer, site, prefixes, reserved }]) =>
-      ({ name, prefixes, detail: (issuer ? `Shared, from ${issuer}` : "Not shared") + (site ? `, in site ${site}` : "") + (reserved ? "; names reserved" : "") })),
+    ...Object.entries(wildcards ?? {}).map(([name, { issuer, site, prefixes }]) =>
+      ({ name, prefixes, detail: (issuer ? `Shared, from ${issuer}` : "Not shared") + (site ? `, in site ${site}` : "") })),
   ];
   return rows.length > 0 && html`
     <${Card} title="Issuers and wildcards" flush>

@@ -45,9 +45,12 @@ pub(super) async fn remove_issuer(call: &Call<'_>, name: &str) -> Result<(), Box
 pub(super) async fn set_wildcard(call: &Call<'_>, name: &str) -> Result<(), Box<Reply>> {
     let grant = wildcard(name, call.json()?).map_err(invalid)?;
     let changed = change_grants(call, |settings| {
-        settings
-            .wildcards
-            .insert(name.to_ascii_lowercase(), grant.clone());
+        let (name, mut grant) = (name.to_ascii_lowercase(), grant.clone());
+        // The names that other services have kept under a grant do not prevent its replacement.
+        if let Some(old) = settings.wildcards.get(&name) {
+            grant.is_reserved = old.is_reserved;
+        }
+        settings.wildcards.insert(name, grant);
         Ok(())
     });
     changed.await
@@ -133,7 +136,7 @@ fn wildcard(name: &str, wanted: IngressWildcard) -> Result<WildcardGrant, String
         prefixes: prefixes(&wanted.prefixes)?,
         issuer: wanted.issuer,
         site: wanted.site,
-        is_reserved: wanted.reserved,
+        is_reserved: true,
     })
 }
 
