@@ -155,7 +155,7 @@ def refusals(cluster: BaseCluster, user: Workstation) -> None:
     cluster.shoal("sso", "rule", "set", "many", "--provider=corp", "--claim=groups=shop", "--role=viewer")
     check("too many values" in user.shoal("login", "--rule=many", status=1), "the overage of groups is not named")
     broad = cluster.attempt("sso", "rule", "set", "ci", "--provider=corp", "--audience=a", "--subject=repo:acme*/shop*", "--role=viewer")
-    check("other owners" in broad.stderr, "a broad subject has no warning")
+    check(broad.returncode != 0 and "other owners" in broad.stderr, "a broad subject is accepted")
 
 
 def main() -> None:

@@ -12,6 +12,7 @@ use shoal_pki::token::{hex, sha256};
 use shoal_v1::sso::RuleTest;
 
 use crate::error::SsoError;
+use crate::pattern::is_email;
 use crate::store::{Flow, Provider};
 use crate::{limits, signature};
 
@@ -158,10 +159,6 @@ impl Identity {
         };
         items.iter().filter_map(text).collect()
     }
-}
-
-pub(crate) fn is_email(claim: &str) -> bool {
-    claim == "email" || claim == "/email" || claim.starts_with("/email/")
 }
 
 /// The recipient that an ID token must name.

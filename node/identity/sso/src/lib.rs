@@ -8,13 +8,14 @@
 //! - `flow`: the code flow, the device flow and the exchange for pipelines.
 //! - `provider`: discovery documents and keys.
 //! - `id_token`, `signature`: validation of ID tokens.
-//! - `rules`, `store`: permission rules; records in the ledger.
+//! - `rules`, `pattern`, `store`: permission rules; their patterns; records in the ledger.
 //! - `throttle`, `error`: the rate limit; errors.
 
 pub mod error;
 pub mod flow;
 pub mod id_token;
 pub mod limits;
+mod pattern;
 pub mod provider;
 pub mod rules;
 mod signature;

@@ -9,8 +9,9 @@ use shoal_v1::sso::SsoRule;
 use shoal_v1::tokens::NewToken;
 
 use crate::error::SsoError;
-use crate::id_token::{Identity, is_email};
-use crate::{limits, store};
+use crate::id_token::Identity;
+use crate::pattern::is_email;
+use crate::{limits, pattern, store};
 
 /// The `wanted` rule if it matches, or else the best match: by role, then without a prefix, then by name.
 ///
@@ -51,23 +52,6 @@ pub fn failures(
             (name, why)
         });
     all.collect()
-}
-
-/// Whether a pipeline's rule admits other owners on GitHub or GitLab, whose names start like that of the intended one.
-pub fn admits_other_owners(rule: &SsoRule) -> bool {
-    const IDS: [&str; 4] = [
-        "namespace_id",
-        "project_id",
-        "repository_id",
-        "repository_owner_id",
-    ];
-    let subject = rule.subject.as_deref().unwrap_or_default();
-    let path = subject
-        .strip_prefix("repo:")
-        .or(subject.strip_prefix("project_path:"));
-    let owner = path.and_then(|it| it.split(['/', '@']).next());
-    let is_pinned = |id: &&str| rule.claims.get(*id).is_some_and(|it| !it.contains('*'));
-    owner.is_some_and(|it| it.contains('*')) && !IDS.iter().any(is_pinned)
 }
 
 /// The permissions and the lifetime that a rule grants.
@@ -113,17 +97,11 @@ fn unmet<'a>(rule: &'a SsoRule, identity: &Identity) -> Option<(&'a str, &'a str
     {
         return Some(("aud", audience));
     }
-    let subject = rule.subject.as_deref().map(|it| ("sub", it));
-    let claims = rule
-        .claims
-        .iter()
-        .map(|(claim, it)| (claim.as_str(), it.as_str()));
-    subject.into_iter().chain(claims).find(|(claim, pattern)| {
-        let pattern = identity.normalized(claim, pattern);
-        !identity
-            .values(claim)
+    pattern::conditions(rule).find(|(claim, text)| {
+        let (text, values) = (identity.normalized(claim, text), identity.values(claim));
+        !values
             .iter()
-            .any(|it| matches(&pattern, it))
+            .any(|it| pattern::admits(rule, claim, &text, it))
     })
 }
 
@@ -154,37 +132,4 @@ fn omission(rules: &BTreeMap<String, SsoRule>, identity: &Identity) -> Option<St
         let (claim, _) = unmet(rule, identity)?;
         Some(format!("the claim `{claim}` {}", absence(identity, claim)?))
     })
-}
-
-/// Whether the whole text matches a pattern in which `*` stands for any characters.
-fn matches(pattern: &str, text: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else {
-        return pattern == text;
-    };
-    let (middle, last) = rest.rsplit_once('*').unwrap_or(("", rest));
-    text.strip_prefix(first)
-        .and_then(|text| text.strip_suffix(last))
-        .and_then(|text| {
-            middle
-                .split('*')
-                .try_fold(text, |text, part| text.split_once(part).map(|it| it.1))
-        })
-        .is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_pattern_matches_the_whole_text() {
-        for (pattern, text, expected) in [
-            ("main", "main2", false),
-            ("*@a.org", "ann@a.org", true),
-            ("*@a.org", "ann@a.org.test", false),
-            ("repo:a/*:ref:*", "repo:a/web:ref:main", true),
-            ("repo:a/*:ref:*", "repo:a/web:pull_request", false),
-            ("ab*ba", "aba", false),
-        ] {
-            assert_eq!(super::matches(pattern, text), expected, "{pattern} {text}");
-        }
-    }
 }

@@ -11,7 +11,7 @@ use shoal_pki::records::ApiTokenRecord;
 use shoal_v1::sso::{ProviderChange, SsoProvider, SsoRule};
 
 use crate::error::{SsoError, require};
-use crate::limits;
+use crate::{limits, pattern};
 
 #[derive(Clone, PartialEq, Message)]
 struct ProviderRecord {
@@ -261,6 +261,7 @@ fn check_rule(rule: &SsoRule, provider: &SsoProvider) -> Result<(), SsoError> {
         rule.ttl_seconds.is_none_or(|it| it <= most),
         &format!("a rule's tokens last at most {} hours", most / 3600),
     )?;
+    pattern::check(rule)?;
     let Some(audience) = &rule.audience else {
         require(
             provider.client_id.is_some(),

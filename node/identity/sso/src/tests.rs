@@ -251,16 +251,35 @@ fn userinfo_adds_claims_but_verifies_no_other_address() {
 }
 
 #[test]
-fn a_pattern_in_the_owners_name_admits_others_unless_an_id_is_required() {
-    for (subject, claims, expected) in [
+fn a_pattern_in_the_owners_name_is_refused_unless_an_id_is_required() {
+    for (subject, claims, is_refused) in [
         ("repo:acme*/shop*", json!({}), true),
+        ("repo*acme/shop", json!({}), true),
         ("project_path:acme*", json!({ "project_id": "*" }), true),
         ("repo:acme*/shop*", json!({ "repository_id": "1" }), false),
         ("repo:acme@*/shop@*", json!({}), false),
         ("repo:acme/*", json!({}), false),
     ] {
-        let rule = serde_json::from_value(json!({ "subject": subject, "claims": claims })).unwrap();
-        assert_eq!(rules::admits_other_owners(&rule), expected, "{subject}");
+        let rule = json!({ "audience": "prod", "subject": subject, "claims": claims });
+        let result = set_rule(&mut cluster(), "new", &rule);
+        assert_eq!(result.is_err(), is_refused, "{subject}");
+    }
+}
+
+#[test]
+fn a_pattern_in_a_mail_domain_is_refused() {
+    for (claims, is_refused) in [
+        (json!({ "email": "*a.org" }), true),
+        (json!({ "email": "*@a.*" }), true),
+        (json!({ "email": "*@*a.org" }), true),
+        (json!({ "hd": "*a.org" }), true),
+        (json!({ "preferred_username": "*a.org" }), true),
+        (json!({ "preferred_username": "dev-*" }), false),
+        (json!({ "email": "dev-*@a.org" }), false),
+        (json!({ "email": "*@*.a.org" }), false),
+    ] {
+        let result = set_rule(&mut cluster(), "new", &json!({ "claims": claims }));
+        assert_eq!(result.is_err(), is_refused, "{claims}");
     }
 }
 

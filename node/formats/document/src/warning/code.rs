@@ -156,8 +156,6 @@ codes! {
         NetworkNotInternal,
         /// A port opens on the addresses of agents.
         HostPortOpens,
-        /// A rule of single sign-on admits the pipelines of other owners.
-        RuleTooBroad,
         /// A revoked or replaced token may still be accepted.
         TokenStillValid,
         /// The cluster does not enforce TLS and tokens.

@@ -111,13 +111,7 @@ pub(super) async fn sso(call: &Call<'_>, route: SsoRoute) -> Outcome {
             tokens::record(rules::token_request(&name, &rule), &Token::generate(), 0)
                 .map_err(invalid)?;
             tokens::require_level(call, &rule.role).await?;
-            let findings = rules::admits_other_owners(&rule).then(|| {
-                let message = format!("the subject of rule {name} also admits other owners whose names start the same way");
-                Warning::new(Code::RuleTooBroad, message).with_remedy(
-                    "write the owner's whole name before `/` or `@`, or require its id, as in `--claim repository_id=123456`",
-                )
-            });
-            change_sso(call, Vec::from_iter(findings), |all, writes| {
+            change_sso(call, Vec::new(), |all, writes| {
                 store::set_rule(all, writes, &name, &rule)
             })
             .await
