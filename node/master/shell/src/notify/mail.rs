@@ -4,8 +4,10 @@ use std::slice;
 
 use lettre::message::header::{HeaderName, HeaderValue};
 use lettre::message::{Mailbox, SinglePart};
+use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::{AsyncSmtpTransport, AsyncTransport, Message, Tokio1Executor};
 use serde_json::Value;
+use shoal_http::client::Url;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,10 +18,19 @@ type Transport = AsyncSmtpTransport<Tokio1Executor>;
 
 fn transport(way: &MailWay) -> Result<Transport, String> {
     // The library's error is dropped, because it may quote the password in the URL.
-    let builder = Transport::from_url(&way.server);
-    let builder = builder.map_err(|_| {
-        "server must be a URL such as smtp://HOST:25 or smtps://USER:PASSWORD@HOST:465".to_owned()
-    })?;
+    let (Ok(mut builder), Ok(url)) = (Transport::from_url(&way.server), Url::parse(&way.server))
+    else {
+        return Err(
+            "server must be a URL such as smtp://HOST:25 or smtps://USER:PASSWORD@HOST:465"
+                .to_owned(),
+        );
+    };
+    // Opportunistic TLS protects no password, because the offer of STARTTLS can be removed on the way.
+    if url.scheme() == "smtp" && url.password().is_some() {
+        let tls = TlsParameters::new(url.host_str().unwrap_or_default().to_owned());
+        let tls = tls.map_err(|error| format!("cannot set up TLS: {error}"))?;
+        builder = builder.tls(Tls::Required(tls));
+    }
     Ok(builder.build())
 }
 
@@ -139,7 +150,7 @@ mod tests {
     use super::super::form;
     use super::*;
 
-    /// An SMTP server that rejects addresses starting with `bad`, and records the other recipients.
+    /// An SMTP server that rejects addresses starting with `bad`, and records logins and the other recipients. It has no TLS.
     async fn serve(listener: TcpListener, known: Arc<Mutex<Vec<String>>>) {
         loop {
             let (stream, _) = listener.accept().await.unwrap();
@@ -161,6 +172,11 @@ mod tests {
                     "DATA" => {
                         is_text = true;
                         "354 go on\r\n"
+                    }
+                    line if line.starts_with("EHLO") => "250-here\r\n250 AUTH PLAIN\r\n",
+                    line if line.starts_with("AUTH") => {
+                        known.lock().unwrap().push(line.to_owned());
+                        "235 welcome\r\n"
                     }
                     line if line.starts_with("RCPT TO:<bad") => "550 who is that\r\n",
                     line => {
@@ -197,6 +213,25 @@ mod tests {
         ] {
             assert!(mail.lines().any(|own| own == line), "{line}: {mail}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_server_without_tls_gets_no_password() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let known = Arc::new(Mutex::new(Vec::new()));
+        tokio::spawn(serve(listener, Arc::clone(&known)));
+        let document = form::document("c-1", &form::sample("one@example.org"), None);
+        for query in ["", "?tls=opportunistic"] {
+            let way = MailWay {
+                server: format!("smtp://ops:example@{address}{query}"),
+                from: "shoal@example.org".to_owned(),
+                to: Vec::new(),
+            };
+            let sent = send(&way, &document, "it failed", "no disk").await;
+            assert!(sent.unwrap_err().contains("STARTTLS"), "{query}");
+        }
+        assert_eq!(known.lock().unwrap().concat(), "");
     }
 
     #[tokio::test]
