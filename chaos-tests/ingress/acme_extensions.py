@@ -115,8 +115,7 @@ def scenario(cluster: Cluster, zone: AcmeZone) -> None:
     request(http.client.HTTPConnection(LAN_ADDRESS, CONTROL_PORT), "POST", "/set-cname", alias)
     cluster.shoal("ingress", "renew", "shop.test")
     first = until("the certificate is served", serial, 90)
-    cluster.shoal("backup", cluster.directory / "backup")
-    stored = (cluster.directory / "backup").read_bytes() + json.dumps(cluster.get("ingress")).encode()
+    stored = cluster.masters[0].ledger() + json.dumps(cluster.get("ingress")).encode()
     check(decode(ACCOUNT_KEY) not in stored and ACCOUNT_KEY.encode() not in stored, "the account's key is readable")
 
     step("another leader replaces a revoked certificate, with the same account")

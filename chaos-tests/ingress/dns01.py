@@ -48,8 +48,7 @@ def wildcard(cluster: Cluster, zone: AcmeZone) -> None:
     serials = {serial(host, zone, label, "*") for host in cluster.masters for label in ("web", "other")}
     check(len(serials) == 1, f"there are several certificates: {serials}")
     check(not zone.lookup(f"_acme-challenge.{ZONE}"), "the TXT record remains")
-    cluster.shoal("backup", cluster.directory / "backup")
-    exposed = (cluster.directory / "backup").read_text("latin-1") + json.dumps(cluster.get("ingress"))
+    exposed = cluster.masters[0].ledger().decode("latin-1") + json.dumps(cluster.get("ingress"))
     check(zone.key.read_text().strip().rpartition(":")[2] not in exposed, "the TSIG key is readable")
 
 

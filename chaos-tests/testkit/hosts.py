@@ -118,6 +118,12 @@ class Host:
         self.hardware = f"02:00:00:00:00:{number:02x}"
         self.power_on()
 
+    def ledger(self) -> bytes:
+        """The log and the snapshots on a master's disk."""
+        files = [*self.directory.glob("data/master/log-*"), *self.directory.glob("data/master/snapshot-*")]
+        check(bool(files), f"{self.name} has no ledger")
+        return b"".join(file.read_bytes() for file in files)
+
     def power_on(self) -> None:
         """Boots the host, without starting its node."""
         unshare = ["unshare", "--net", "--ipc", "--uts", "--pid", "--fork", "--mount-proc", "--kill-child"]

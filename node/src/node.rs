@@ -428,7 +428,8 @@ impl Node {
         master: &drive::mailbox::Mailbox,
         stop: &Stop,
     ) -> watch::Receiver<Option<String>> {
-        let backups = Backups::new(self.config.backups.clone(), cluster, &self.config.name);
+        let key = self.api.cluster_key().cloned();
+        let backups = Backups::new(self.config.backups.clone(), cluster, &self.config.name, key);
         let backups = Arc::clone(self.api.backups.get_or_init(|| Arc::new(backups)));
         let records = self.api.board.watch_records();
         let error = backups.watch_error();

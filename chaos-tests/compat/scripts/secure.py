@@ -133,10 +133,12 @@ def darken(cluster: LoopbackCluster) -> None:
     cluster.stop(DARK_AGENT, signal.SIGKILL)
     until_site(cluster, "depot", "dark")
 
+    key = ["--recovery-key=recovery.key"] if "--recovery-key" in cluster.shoal("inspect", "--help") else []
+
     def has_dark_rows() -> bool:
         (cluster.directory / "probe.backup").unlink(missing_ok=True)
         cluster.shoal("backup", "probe.backup")
-        sections = cluster.shoal("inspect", "probe.backup")
+        sections = cluster.shoal("inspect", "probe.backup", *key)
         return " 4/29 " in sections or " 4/31 " in sections
 
     until("its services are paused", has_dark_rows)

@@ -229,7 +229,7 @@ fn a_site_behind_nat_replaces_a_machine_without_masters_and_heals() {
     });
 
     // The site is dark, and its standby serves.
-    crate::backup_check::decodes(shop.cluster.admin(&[]));
+    crate::backup_check::decodes(shop.cluster.admin(&[]), &shop.cluster.path(""));
     shop.cluster.islands().heal();
     shop.cluster.restart(HOSTS[victim]);
     until("the standby has stopped", seconds(90), || {

@@ -203,9 +203,9 @@ fn certificates_are_issued_renewed_and_kept_without_masters() {
     shoal(&cluster, "backup backup").unwrap();
     let text =
         |path: &str| String::from_utf8_lossy(&fs::read(cluster.path(path)).unwrap()).into_owned();
-    assert!(
-        text("backup").contains("BEGIN CERTIFICATE") && !text("backup").contains("PRIVATE KEY")
-    );
+    let ledger = crate::backup_check::plaintext(&cluster.path("backup"), &cluster.path(""));
+    let ledger = String::from_utf8_lossy(&ledger);
+    assert!(ledger.contains("BEGIN CERTIFICATE") && !ledger.contains("PRIVATE KEY"));
     for (agent, expected) in [("m1", [true, false]), ("s1", [false, true])] {
         let path = format!("{agent}/data/agent/ingress");
         assert_eq!(

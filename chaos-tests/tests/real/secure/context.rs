@@ -20,6 +20,12 @@ fn the_admin_context_outlives_the_first_master() {
     cluster.run(&["backup", &backup]);
     let restored = cluster.path("restored").display().to_string();
     let refusal = said(&cluster.output(&["restore", &backup, &restored]));
+    assert!(refusal.contains("--recovery-key"), "{refusal}");
+    let key = format!(
+        "--recovery-key={}/recovery.key",
+        cluster.path(FIRST).display()
+    );
+    let refusal = said(&cluster.output(&["restore", &backup, &restored, &key]));
     assert!(refusal.contains("has a leader"), "{refusal}");
 
     cluster.stop(FIRST, Signal::KILL);

@@ -70,7 +70,8 @@ fn copy_scheduled_backup(cluster: &mut SecureCluster) -> String {
         let file = listing["backups"][1]["file"].as_str();
         fs::copy(file.ok_or(listing.to_string())?, &copy).map_err(|error| error.to_string())
     });
-    let text = String::from_utf8_lossy(&fs::read(&copy).unwrap()).into_owned();
+    let ledger = crate::backup_check::plaintext(&copy, &cluster.path(""));
+    let text = String::from_utf8_lossy(&ledger);
     assert!(!text.contains(SECRET) && !text.contains(CANARY));
     copy.to_str().unwrap().to_owned()
 }
@@ -84,6 +85,36 @@ fn assert_refused(cluster: &mut SecureCluster, backup: &str, key: &str, reason: 
         said(&output)
     );
     assert!(!cluster.path("x").exists());
+}
+
+/// A missing key, a wrong key, a truncated file and a damaged one each have their own message.
+fn assert_distinct_errors(cluster: &mut SecureCluster, backup: &str, key: &str, wrong: &str) {
+    let locked = cluster.run(&["inspect", backup]);
+    assert!(
+        locked.contains("--recovery-key") && !locked.contains("(charter)"),
+        "{locked}"
+    );
+    let unlocked = cluster.run(&["inspect", backup, "--recovery-key", key]);
+    assert!(unlocked.contains("(charter)"), "{unlocked}");
+
+    let [cut, flipped] = ["cut", "flipped"].map(|it| cluster.path(it).display().to_string());
+    let mut bytes = fs::read(backup).unwrap();
+    fs::write(&cut, &bytes[..bytes.len() / 2]).unwrap();
+    *bytes.iter_mut().nth_back(12).unwrap() ^= 1;
+    fs::write(&flipped, bytes).unwrap();
+    for (file, key, reason) in [
+        (backup, wrong, "another cluster"),
+        (cut.as_str(), key, "it is truncated"),
+        (flipped.as_str(), key, "a checksum does not match"),
+    ] {
+        assert_refused(cluster, file, key, reason);
+        let output = cluster.output(&["inspect", file, "--recovery-key", key]);
+        let message = said(&output);
+        assert!(
+            !output.status.success() && message.contains(reason),
+            "{message}"
+        );
+    }
 }
 
 #[test]
@@ -107,7 +138,7 @@ fn a_backup_and_the_recovery_key_replace_all_masters() {
     let [key, wrong] = ["key", "wrong"].map(|it| cluster.path(it).to_str().unwrap().to_owned());
     fs::rename(cluster.path(FIRST).join("recovery.key"), &key).unwrap();
     fs::write(&wrong, &*ClusterKey::generate().text()).unwrap();
-    assert_refused(&mut cluster, &backup, &wrong, "another cluster");
+    assert_distinct_errors(&mut cluster, &backup, &key, &wrong);
     assert_refused(&mut cluster, &backup, &key, "is running");
 
     for master in [FIRST, "m2", "m3"] {

@@ -104,8 +104,11 @@ fn a_secret_survives_an_offline_restart_and_leaks_nowhere() {
     }
     let backup = cluster.path("backup");
     cluster.run(&["backup", &backup.display().to_string()]);
-    // The search below is meaningful only if records are stored without compression.
-    assert!(contains(&fs::read(backup).unwrap(), "/shop/db@1"));
+    let ledger = crate::backup_check::plaintext(&backup, &cluster.path(""));
+    // The searches are meaningful only if records are stored without compression.
+    assert!(contains(&ledger, "/shop/db@1"));
+    assert_clean(&ledger, &backup);
+    assert!(!contains(&fs::read(backup).unwrap(), "/shop/db@1"));
 
     cluster.stop(FIRST, Signal::KILL);
     cluster.stop("a1", Signal::KILL);

@@ -4,6 +4,9 @@
 //! magic 8 bytes | format u32 | frame of the header | frame of each chunk | end
 //! ```
 //!
+//! In an encrypted backup, the header's frame ends with a salt and a key check. [`ENCRYPTED`] follows it, then each
+//! encrypted chunk, then an encrypted end. The header and the checksums need no key.
+//!
 //! It is written and read as a stream. This module neither interprets the chunks nor restores them.
 
 use std::fs::File;
@@ -16,6 +19,7 @@ use shoal_api::{ClusterId, Feature, FormatLevel, Incarnation, Index, Term, Times
 use shoal_quorum::Membership;
 use thiserror::Error;
 
+use crate::cipher::{BackupKey, Cipher, Message, Salt, TagBytes};
 use crate::frames::{self, FrameError, Frames};
 
 /// The first bytes of a backup.
@@ -28,6 +32,12 @@ pub const MAGIC: &[u8; 8] = b"shoalbk1";
 const FORMAT: FormatLevel = Feature::StableBackupFormat.last_level_without();
 /// Bytes before the first frame.
 const HEAD: u64 = 12;
+/// The first chunk of an encrypted backup: an empty snapshot chunk of format 255, with its checksum. Releases 0.4 and
+/// 0.5 take it for a newer ledger, so their command lines keep the file.
+const ENCRYPTED: &[u8; 32] =
+    b"SHLS\xff\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x6c\x53\x08\x37\x7c\x89\xe9\xf5";
+
+const MODIFIED: &str = "it was modified after it was encrypted";
 
 /// The metadata of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +95,12 @@ pub enum BackupError {
         /// A description of the damage.
         why: &'static str,
     },
+    /// The file is encrypted, and no key was given.
+    #[error("{} is encrypted, and needs the cluster's recovery key", .0.display())]
+    NeedsKey(PathBuf),
+    /// The file is encrypted with another key.
+    #[error("the recovery key does not decrypt {}: it belongs to another cluster", .0.display())]
+    WrongKey(PathBuf),
 }
 
 /// Encodes a backup as a stream. Send the head, each chunk and the end, in that order.
@@ -92,17 +108,36 @@ pub enum BackupError {
 pub struct BackupBytes {
     chunks: u32,
     level: FormatLevel,
+    cipher: Option<Cipher>,
 }
 
 impl BackupBytes {
     /// Starts a backup of a ledger at this level. Builds that do not support the level refuse to restore it.
     pub fn new(level: FormatLevel) -> BackupBytes {
-        BackupBytes { chunks: 0, level }
+        BackupBytes {
+            chunks: 0,
+            level,
+            cipher: None,
+        }
+    }
+
+    /// Like [`BackupBytes::new`], for a secure cluster. Below level 6 the backup is not encrypted, because the previous
+    /// release must restore it. `salt` must be random.
+    pub fn secure(level: FormatLevel, key: &BackupKey, salt: u128) -> BackupBytes {
+        let is_encrypted = level.supports(Feature::Rules6);
+        BackupBytes {
+            cipher: is_encrypted.then(|| Cipher::new(key, salt.to_le_bytes())),
+            ..BackupBytes::new(level)
+        }
     }
 
     /// The bytes before the first chunk.
-    pub fn head(&self, header: &BackupHeader) -> Bytes {
-        let header = postcard::to_vec(header).expect("a header can be encoded");
+    pub fn head(&mut self, header: &BackupHeader) -> Bytes {
+        let mut header = postcard::to_vec(header).expect("a header can be encoded");
+        if let Some(cipher) = &mut self.cipher {
+            let (salt, check) = cipher.begin(&header);
+            header.extend(salt.into_iter().chain(check));
+        }
         let mut out = BytesMut::with_capacity(32 + header.len());
         out.put_slice(MAGIC);
         let format = match self.level <= FORMAT {
@@ -112,19 +147,47 @@ impl BackupBytes {
         out.put_u32_le(format.0.into());
         out.put_slice(&frames::before(&header));
         out.put_slice(&header);
+        if self.cipher.is_some() {
+            out.put_slice(&self.frame(Bytes::from_static(ENCRYPTED)).concat());
+        }
         out.freeze()
     }
 
-    /// The frame header of a chunk. The caller sends the chunk after it.
-    pub fn before(&mut self, chunk: &[u8]) -> Bytes {
-        self.chunks += 1;
-        Bytes::copy_from_slice(&frames::before(chunk))
+    /// The bytes of the next chunk, in two pieces.
+    pub fn chunk(&mut self, chunk: Bytes) -> [Bytes; 2] {
+        let piece = match &mut self.cipher {
+            Some(cipher) => cipher.encrypt(Message::Chunk(chunk)),
+            None => chunk,
+        };
+        self.frame(piece)
     }
 
     /// The bytes after the last chunk.
-    pub fn end(self) -> Bytes {
-        Bytes::copy_from_slice(&frames::end(self.chunks))
+    pub fn end(mut self) -> Bytes {
+        let last = self.cipher.as_mut().map(|it| it.encrypt(Message::End));
+        let mut out = last.map_or_else(Vec::new, |last| self.frame(last).concat());
+        out.extend_from_slice(&frames::end(self.chunks));
+        Bytes::from(out)
     }
+
+    fn frame(&mut self, piece: Bytes) -> [Bytes; 2] {
+        self.chunks += 1;
+        [Bytes::copy_from_slice(&frames::before(&piece)), piece]
+    }
+}
+
+/// How the remaining frames of a backup are read.
+#[derive(Debug)]
+enum Body {
+    Plain,
+    Locked {
+        header: Bytes,
+        salt: Salt,
+        check: TagBytes,
+    },
+    Unlocked(Cipher),
+    /// The encrypted end has been read.
+    Authenticated,
 }
 
 /// A backup that is being read.
@@ -133,6 +196,7 @@ pub struct Backup<R = BufReader<File>> {
     path: PathBuf,
     header: BackupHeader,
     frames: Frames<R>,
+    body: Body,
 }
 
 impl Backup {
@@ -183,14 +247,68 @@ impl<R: Read> Backup<R> {
         }
         let mut frames = Frames::new(reader, HEAD);
         let header = frames.read(1).map_err(|error| translate(path, error))?;
-        let header = header.ok_or_else(|| damaged(path, HEAD, "it has no header"))?;
-        let header = postcard::from_bytes(&header)
-            .map_err(|_| damaged(path, HEAD, "its header is invalid"))?;
+        let frame = header.ok_or_else(|| damaged(path, HEAD, "it has no header"))?;
+        let invalid = || damaged(path, HEAD, "its header is invalid");
+        let (header, rest) = postcard::take_from_bytes(&frame).map_err(|_| invalid())?;
+        let body = match rest.as_chunks::<16>() {
+            ([], []) => Body::Plain,
+            ([salt, check], []) => Body::Locked {
+                header: frame.slice(..frame.len() - rest.len()),
+                salt: *salt,
+                check: *check,
+            },
+            _ => return Err(invalid()),
+        };
         Ok(Backup {
             path: path.to_owned(),
             header,
             frames,
+            body,
         })
+    }
+
+    /// The name of the file.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether the chunks are encrypted.
+    pub fn is_encrypted(&self) -> bool {
+        !matches!(self.body, Body::Plain)
+    }
+
+    /// Makes the chunks of an encrypted backup readable. Any other backup ignores the key.
+    ///
+    /// # Errors
+    /// [`BackupError::WrongKey`], before any chunk is read, or an error of [`Backup::next_chunk`].
+    pub fn unlock(&mut self, key: &BackupKey) -> Result<(), BackupError> {
+        let Body::Locked {
+            header,
+            salt,
+            check,
+        } = &self.body
+        else {
+            return Ok(());
+        };
+        let mut cipher = Cipher::new(key, *salt);
+        if cipher.begin(header).1 != *check {
+            return Err(BackupError::WrongKey(self.path.clone()));
+        }
+        let offset = self.offset();
+        if self.next_frame()?.as_deref() != Some(&ENCRYPTED[..]) {
+            return Err(damaged(&self.path, offset, MODIFIED));
+        }
+        self.body = Body::Unlocked(cipher);
+        Ok(())
+    }
+
+    /// Verifies the checksums and the length of the rest of the file, and discards it. This needs no key.
+    ///
+    /// # Errors
+    /// [`BackupError::Damaged`] with the offset, or [`BackupError::Io`].
+    pub fn skip_chunks(&mut self) -> Result<(), BackupError> {
+        while self.next_frame()?.is_some() {}
+        Ok(())
     }
 
     /// The backup's metadata.
@@ -201,8 +319,29 @@ impl<R: Read> Backup<R> {
     /// The next chunk of the ledger. Returns `None` after the last one, if the file is complete.
     ///
     /// # Errors
-    /// [`BackupError::Damaged`] with the offset, or [`BackupError::Io`].
+    /// [`BackupError::Damaged`] with the offset, [`BackupError::NeedsKey`] or [`BackupError::Io`].
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, BackupError> {
+        let (path, offset) = (&self.path, self.frames.offset());
+        let cipher = match &mut self.body {
+            Body::Plain => return self.next_frame(),
+            Body::Locked { .. } => return Err(BackupError::NeedsKey(path.clone())),
+            Body::Unlocked(cipher) => cipher,
+            Body::Authenticated => return Ok(None),
+        };
+        let frame = self.frames.read(1).map_err(|it| translate(path, it))?;
+        let frame = frame.ok_or_else(|| damaged(path, offset, "it is truncated"))?;
+        let message = cipher.decrypt(&frame);
+        if let Message::Chunk(chunk) = message.ok_or_else(|| damaged(path, offset, MODIFIED))? {
+            return Ok(Some(chunk));
+        }
+        if self.next_frame()?.is_some() {
+            return Err(damaged(&self.path, offset, "it has trailing data"));
+        }
+        self.body = Body::Authenticated;
+        Ok(None)
+    }
+
+    fn next_frame(&mut self) -> Result<Option<Bytes>, BackupError> {
         let path = &self.path;
         self.frames.read(1).map_err(|error| translate(path, error))
     }
@@ -250,15 +389,31 @@ mod tests {
         }
     }
 
-    fn bytes() -> Vec<u8> {
-        let mut encoder = BackupBytes::default();
-        let mut out = encoder.head(&header()).to_vec();
-        for chunk in [&b"first"[..], b"", b"third"] {
-            out.extend_from_slice(&encoder.before(chunk));
-            out.extend_from_slice(chunk);
+    const KEY: BackupKey = [7; 32];
+    const CHUNKS: [&[u8]; 3] = [b"first", b"", b"third"];
+
+    fn encode(mut encoder: BackupBytes, header: &BackupHeader) -> Vec<u8> {
+        let mut pieces = vec![encoder.head(header)];
+        for chunk in CHUNKS {
+            pieces.extend(encoder.chunk(Bytes::from_static(chunk)));
         }
-        out.extend_from_slice(&encoder.end());
-        out
+        pieces.push(encoder.end());
+        pieces.concat()
+    }
+
+    fn bytes() -> Vec<u8> {
+        encode(BackupBytes::default(), &header())
+    }
+
+    fn encrypted(salt: u128, header: &BackupHeader) -> Vec<u8> {
+        encode(
+            BackupBytes::secure(Feature::Rules6.level(), &KEY, salt),
+            header,
+        )
+    }
+
+    fn open(bytes: &[u8]) -> Result<Backup<&[u8]>, BackupError> {
+        Backup::read(Path::new("backup"), bytes)
     }
 
     fn read(bytes: &[u8]) -> Result<Vec<Bytes>, BackupError> {
@@ -266,6 +421,7 @@ mod tests {
         let path = folder.path().join("backup");
         std::fs::write(&path, bytes).unwrap();
         let mut backup = Backup::open(&path)?;
+        backup.unlock(&KEY)?;
         let mut chunks = Vec::new();
         while let Some(chunk) = backup.next_chunk()? {
             chunks.push(chunk);
@@ -276,16 +432,81 @@ mod tests {
 
     #[test]
     fn a_backup_is_read_as_written_or_not_at_all() {
-        let good = bytes();
-        assert_eq!(read(&good).unwrap(), [&b"first"[..], b"", b"third"]);
-        for at in 0..good.len() {
-            assert!(read(&good[..at]).is_err(), "cut at {at}");
-            let mut bad = good.clone();
-            bad[at] ^= 4;
-            assert!(read(&bad).is_err(), "byte {at}");
+        let is_refused = |bad: &[u8]| {
+            let is_whole = open(bad).and_then(|mut it| it.skip_chunks()).is_ok();
+            !is_whole && read(bad).is_err_and(|it| !matches!(it, BackupError::WrongKey(_)))
+        };
+        for good in [bytes(), encrypted(1, &header())] {
+            assert_eq!(read(&good).unwrap(), CHUNKS);
+            for at in 0..good.len() {
+                assert!(is_refused(&good[..at]), "cut at {at}");
+                let mut bad = good.clone();
+                bad[at] ^= 4;
+                assert!(is_refused(&bad), "byte {at}");
+            }
+            let more = [&good[..], b"x"].concat();
+            assert!(matches!(read(&more), Err(BackupError::Damaged { .. })));
         }
-        let more = [&good[..], b"x"].concat();
-        assert!(matches!(read(&more), Err(BackupError::Damaged { .. })));
+    }
+
+    #[test]
+    fn only_the_header_and_the_checksums_need_no_key() {
+        let file = encrypted(1, &header());
+        assert!(!file.windows(5).any(|it| it == b"first" || it == b"third"));
+        let mut backup = open(&file).unwrap();
+        assert_eq!(backup.header(), &header());
+        assert!(matches!(backup.next_chunk(), Err(BackupError::NeedsKey(_))));
+        assert!(matches!(
+            backup.unlock(&[8; 32]),
+            Err(BackupError::WrongKey(_))
+        ));
+        backup.skip_chunks().unwrap();
+        assert_eq!(backup.offset() + 8, file.len() as u64);
+    }
+
+    #[test]
+    fn a_secure_backup_below_level_6_is_plain() {
+        let level = Feature::Rules6.last_level_without();
+        let secure = encode(BackupBytes::secure(level, &KEY, 1), &header());
+        assert_eq!(secure, encode(BackupBytes::new(level), &header()));
+    }
+
+    #[test]
+    fn a_modification_with_valid_checksums_is_detected() {
+        let split = |file: Vec<u8>| {
+            let mut frames = Frames::new(&file[12..], HEAD);
+            Vec::from_iter(std::iter::from_fn(|| frames.read(1).unwrap()))
+        };
+        let later = BackupHeader {
+            index: Index(10),
+            ..header()
+        };
+        let files = [(1, header()), (2, header()), (1, later)];
+        // Six frames each: the header, the marker, three chunks and the end.
+        let all = files
+            .map(|(salt, header)| split(encrypted(salt, &header)))
+            .concat();
+        let why = |order: &[usize]| {
+            let mut file = bytes()[..12].to_vec();
+            for &at in order {
+                file.extend(frames::before(&all[at]));
+                file.extend_from_slice(&all[at]);
+            }
+            file.extend(frames::end(u32::try_from(order.len()).unwrap() - 1));
+            read(&file).err().map(|error| {
+                let BackupError::Damaged { why, .. } = error else {
+                    panic!("{order:?}: {error}");
+                };
+                why
+            })
+        };
+        assert_eq!(why(&[0, 1, 2, 3, 4, 5]), None);
+        assert_eq!(why(&[0, 1, 4, 3, 2, 5]), Some(MODIFIED));
+        assert_eq!(why(&[0, 1, 2, 3, 5]), Some(MODIFIED));
+        assert_eq!(why(&[0, 1, 8, 3, 4, 5]), Some(MODIFIED));
+        assert_eq!(why(&[12, 1, 2, 3, 4, 5]), Some(MODIFIED));
+        assert_eq!(why(&[0, 1, 2, 3, 4]), Some("it is truncated"));
+        assert_eq!(why(&[0, 1, 2, 3, 4, 5, 5]), Some("it has trailing data"));
     }
 
     #[test]
@@ -304,7 +525,7 @@ mod tests {
     #[test]
     fn backups_from_level_4_on_have_the_first_format() {
         for (level, format) in [(1, 1_u32), (2, 2), (3, 3), (4, 1), (5, 1)] {
-            let encoder = BackupBytes::new(FormatLevel(level));
+            let mut encoder = BackupBytes::new(FormatLevel(level));
             let bytes = [encoder.head(&header()), encoder.end()].concat();
             assert_eq!(bytes[8..12], format.to_le_bytes());
             assert!(read(&bytes).unwrap().is_empty());

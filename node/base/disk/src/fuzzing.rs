@@ -158,8 +158,7 @@ fn one_backup(bytes: &[u8]) -> bool {
             assert_eq!(again.header(), backup.header());
             return true;
         };
-        written.extend(out.before(&chunk));
-        written.extend(chunk);
+        written.extend(out.chunk(chunk).concat());
     }
     false
 }
@@ -218,8 +217,7 @@ pub fn backups() -> Vec<Vec<u8>> {
     };
     let mut encoder = BackupBytes::default();
     let mut out = encoder.head(&header).to_vec();
-    out.extend(encoder.before(b"chunk"));
-    out.extend(b"chunk");
+    out.extend(encoder.chunk(bytes::Bytes::from_static(b"chunk")).concat());
     out.extend(encoder.end());
     vec![out]
 }

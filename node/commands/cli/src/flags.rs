@@ -362,6 +362,9 @@ pub struct RestoreFlags {
     /// The destination.
     #[command(flatten)]
     pub data: DataFolder,
+    /// The file with the cluster's recovery key, for an encrypted backup from a migration to TLS.
+    #[arg(long, value_name = "FILE")]
+    pub recovery_key: Option<PathBuf>,
 }
 
 /// A node's data directory, with or without the name of its flag.
@@ -390,6 +393,9 @@ pub struct InspectFlags {
     /// Decode and print these log entries: an inclusive range `A..B`, or one index.
     #[arg(long, value_name = "A..B", value_parser = index_range)]
     pub entries: Option<std::ops::RangeInclusive<u64>>,
+    /// The file with the cluster's recovery key. Without it, only the checksums of an encrypted backup are verified.
+    #[arg(long, value_name = "FILE")]
+    pub recovery_key: Option<PathBuf>,
     /// The directory or file to inspect. Its node may be running.
     pub path: PathBuf,
 }

@@ -4,7 +4,9 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod backup;
 pub mod inspect;
+mod limits;
 pub mod offline;
 pub mod recover;
 pub mod reset;

@@ -23,14 +23,16 @@ use shoal_pki::Authority;
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 use shoal_v1::warning::Code;
 
+use crate::backup::{open, read_key};
 use crate::offline::{Life, ago, contents, failed, finalize_note, refuse_living, settle};
 
 /// Restores a backup.
 ///
 /// # Errors
-/// The file is not a valid backup, the directory is not empty, or the cluster is running.
+/// The file is not a valid backup, its key is missing or wrong, the directory is not empty, or the cluster is running.
 pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
-    let backup = Backup::open(&flags.file).map_err(|error| failed(&error))?;
+    let key = flags.recovery_key.as_deref().map(read_key).transpose()?;
+    let backup = open(&flags.file, key.as_ref())?;
     let header = backup.header().clone();
     let asked = refuse_living(header.cluster, header.masters.clone())?;
     for (name, http, life) in asked {
@@ -41,7 +43,7 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
             ));
         }
     }
-    let replayed = write_directory(&flags.file, flags.data.path(), |state| {
+    let replayed = write_directory(backup, flags.data.path(), |state| {
         if Authority::of(&state.records).is_ok_and(|authority| !authority.permissive) {
             let error = format!("{} is a backup of a TLS cluster", flags.file.display());
             let hint = "run `shoal cluster restore` with the cluster's recovery key";
@@ -57,16 +59,16 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
 /// # Errors
 /// The backup is damaged, the directory is not empty, or `check` fails. Nothing is left then.
 pub fn write_directory(
-    file: &Path,
+    mut backup: Backup,
     data: &Path,
     check: impl FnOnce(&State) -> Result<(), Failure>,
 ) -> Result<Replayed, Failure> {
-    let mut backup = Backup::open(file).map_err(|error| failed(&error))?;
-    let header = backup.header().clone();
+    let (header, file) = (backup.header().clone(), backup.path().to_owned());
     let minted = Minted::from_entropy(entropy::draw)().map_err(|error| failed(&error))?;
     let mut replayed = None;
     DataDirectory::bootstrap(data, minted, header.cluster, |directory| {
-        let filled = replayed.insert(fill(directory, &mut backup, &header, file).map_err(Aborted)?);
+        let filled =
+            replayed.insert(fill(directory, &mut backup, &header, &file).map_err(Aborted)?);
         check(&filled.state).map_err(Aborted)
     })
     .map_err(|Aborted(failure)| failure)?;

@@ -10,9 +10,9 @@ use shoal_api::{HostPort, Timestamp};
 use shoal_cli::list::confirm;
 use shoal_cli::output::{OutputForm, calendar, printable, warn};
 use shoal_host::address::parse_host_port;
+use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
-use shoal_host::{clock, text};
 use shoal_master::State;
 use shoal_master_shell::backups::file;
 use shoal_master_shell::backups::offsite::{self, TargetAccess, TargetRecord};
@@ -20,13 +20,13 @@ use shoal_pki::certificate::to_seconds;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
 use shoal_pki::{Authority, Bundle, ClusterKey, TrustStore};
+use shoal_repair::backup::{KEY_HINT, open, read_key};
 use shoal_repair::offline::{ago, contents, failed, finalize_note};
 use shoal_v1::warning::Code;
 
-use crate::files::{self, cannot, pki_failure};
+use crate::files::{self, pki_failure};
 use crate::flags::SetupFlags;
 use crate::launch::Launch;
-use crate::limits;
 use crate::plan::{Defaults, Plan, Stage};
 use crate::report::Report;
 
@@ -60,13 +60,14 @@ pub struct RestoreFlags {
 /// # Errors
 /// The backup or the key is wrong, a master of the cluster is running, or this machine already has a node.
 pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
-    let download = download(flags)?;
+    let key = read_key(&flags.recovery_key)?;
+    let download = download(flags, &key)?;
     let path = download.as_ref().map_or_else(
         || flags.backup.clone(),
         |(_, file)| format!("/proc/self/fd/{}", file.as_raw_fd()).into(),
     );
-    let (header, state) = file::read(&path).map_err(|error| failed(&error))?;
-    let (authority, key) = unlock(flags, &state)?;
+    let (header, state) = file::read(open(&path, Some(&key))?).map_err(|error| failed(&error))?;
+    let authority = authority(flags, &state, &key)?;
     let target = download
         .as_ref()
         .map(|(target, _)| target_record(flags, target, &state, &key));
@@ -115,7 +116,10 @@ fn sites_warning(former: &[String], own: &str) -> Option<String> {
 }
 
 /// Copies the ledger of an off-site target to a file in memory. `None` if the backup is a file.
-fn download(flags: &RestoreFlags) -> Result<Option<(TargetAccess, File)>, Failure> {
+fn download(
+    flags: &RestoreFlags,
+    key: &ClusterKey,
+) -> Result<Option<(TargetAccess, File)>, Failure> {
     let mut location = flags.backup.clone();
     if location.is_dir() {
         location = std::path::absolute(&location).map_err(|it| failed(&it))?;
@@ -130,16 +134,11 @@ fn download(flags: &RestoreFlags) -> Result<Option<(TargetAccess, File)>, Failur
         }
         return Ok(None);
     }
-    let (target, path) = (
-        TargetAccess::from_environment(&location.to_string_lossy(), flags.instance_role)
-            .map_err(|it| failed(&it))?,
-        &flags.recovery_key,
-    );
-    let text = text::read_file(path, limits::TOKEN_FILE_BYTES).map_err(cannot("read", path))?;
-    let key = ClusterKey::parse(&text).map_err(pki_failure)?;
+    let target = TargetAccess::from_environment(&location.to_string_lossy(), flags.instance_role)
+        .map_err(|it| failed(&it))?;
     let memory = rustix::fs::memfd_create("ledger", rustix::fs::MemfdFlags::CLOEXEC);
     let mut file = File::from(memory.map_err(|it| failed(&it))?);
-    offsite::download(&target, &key, flags.skip, &mut file).map_err(|error| {
+    offsite::download(&target, key, flags.skip, &mut file).map_err(|error| {
         let hint = "nothing was changed; if the backup is damaged, --skip selects an older one";
         Failure::new(
             Exit::Failed,
@@ -168,23 +167,18 @@ fn target_record(
     record
 }
 
-/// Reads the recovery key, and checks that it decrypts this backup.
-fn unlock(flags: &RestoreFlags, state: &State) -> Result<(Authority, ClusterKey), Failure> {
+/// The backup's CA, if the recovery key decrypts its keys.
+fn authority(flags: &RestoreFlags, state: &State, key: &ClusterKey) -> Result<Authority, Failure> {
     let (backup, path) = (flags.backup.display(), &flags.recovery_key);
     let authority = Authority::of(&state.records).map_err(|_| {
         let error = format!("{backup} is a backup of a cluster without TLS");
         Failure::new(Exit::Usage, error, "run `shoal restore`")
     })?;
-    let text = text::read_file(path, limits::TOKEN_FILE_BYTES).map_err(cannot("read", path))?;
-    let unlocked = ClusterKey::parse(&text).and_then(|key| {
-        Bundle::of(&state.records, state.incarnation(), &key, Vec::new()).map(|_| key)
-    });
-    let key = unlocked.map_err(|error| {
+    Bundle::of(&state.records, state.incarnation(), key, Vec::new()).map_err(|error| {
         let error = format!("cannot open {backup} with {}: {error}", path.display());
-        let hint = "use this cluster's recovery.key, or tls/cluster.key from the data directory of one of its masters";
-        Failure::new(Exit::Usage, error, hint)
+        Failure::new(Exit::Usage, error, KEY_HINT)
     })?;
-    Ok((authority, key))
+    Ok(authority)
 }
 
 /// Refuses to create a second ledger while a master of the first one proves its identity.
@@ -253,6 +247,7 @@ fn install(
 ) -> Result<TrustStore, Failure> {
     let data = plan.node.data.clone();
     files::create_directory(&data, 0o751)?;
+    let backup = open(backup, Some(&key))?;
     let state = shoal_repair::restore::write_directory(backup, &data, |_| Ok(()))?.state;
     let node = plan.prepare()?;
     let (now, base) = (

@@ -644,7 +644,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &[
             "shoal inspect /var/lib/shoal",
             "shoal inspect --entries 100..120 -o json /var/lib/shoal/master",
-            "shoal inspect /backups/shoal-1",
+            "shoal inspect shoal.backup --recovery-key recovery.key",
         ],
     ),
     (&["quorum", "reset"], &["shoal quorum reset /var/lib/shoal"]),

@@ -120,9 +120,12 @@ impl Api {
 
     /// The key that encrypts secrets. Only a master with TLS or of a development cluster has one.
     pub fn secrets_key(&self) -> Option<&ClusterKey> {
-        self.dev_secrets_key
-            .get()
-            .or_else(|| self.trust.get()?.cluster_key())
+        self.dev_secrets_key.get().or_else(|| self.cluster_key())
+    }
+
+    /// The cluster key. Only a master with TLS has it.
+    pub fn cluster_key(&self) -> Option<&ClusterKey> {
+        self.trust.get()?.cluster_key()
     }
 
     /// The URL scheme that the HTTP ports of all nodes accept. During a migration to TLS, that is `http`.

@@ -40,6 +40,11 @@ impl ClusterKey {
         ClusterKey(Zeroizing::new(bytes))
     }
 
+    /// The key that encrypts backups of the ledger.
+    pub fn backup_key(&self) -> Zeroizing<[u8; 32]> {
+        ClusterKey::derive(&self.0[..], "ledger backup").0
+    }
+
     /// Parses a recovery key. Blank lines and lines that start with `#` are ignored.
     ///
     /// # Errors

@@ -134,11 +134,15 @@ fn fetch(client: &Client, partial: &Path) -> Result<(), Failure> {
     out.get_ref().sync_all().map_err(refused)
 }
 
-/// Reads the file back and decodes every row of its ledger. A newer master has decoded its rows itself, so the
-/// checksums of the file suffice for a ledger that this version cannot read.
+/// Reads the file back and decodes every row of its ledger. The master has decoded its rows itself, so the
+/// checksums of the file suffice for a ledger that is encrypted, or that this version cannot read.
 fn check(partial: &Path) -> Result<Backup, Failure> {
     let mut backup = Backup::open(partial).map_err(|error| failed(&error))?;
     let _sign = Sign::of("backup: verifying the file");
+    if backup.is_encrypted() {
+        backup.skip_chunks().map_err(|error| failed(&error))?;
+        return Ok(backup);
+    }
     let chunks = std::iter::from_fn(|| backup.next_chunk().transpose());
     let chunks: Result<Vec<_>, _> = chunks.collect();
     match State::verify(&chunks.map_err(|error| failed(&error))?) {
@@ -170,14 +174,13 @@ mod tests {
     use super::*;
 
     /// A backup whose ledger has only the section of its level.
-    fn backup_at(level: FormatLevel) -> Vec<u8> {
+    fn backup_at(level: FormatLevel, mut encoder: BackupBytes) -> Vec<u8> {
         let mut writer = Writer::new();
         let section = SectionId {
             module: ModuleNumber(6),
             table: TableNumber(1),
         };
         writer.begin(section, level.0);
-        let mut encoder = BackupBytes::new(level);
         let mut pieces = vec![encoder.head(&BackupHeader {
             cluster: ClusterId(7),
             incarnation: Incarnation(1),
@@ -189,24 +192,40 @@ mod tests {
             masters: Vec::new(),
         })];
         for chunk in writer.finish(StateHash(0)).iter() {
-            pieces.extend([encoder.before(chunk), chunk.clone()]);
+            pieces.extend(encoder.chunk(chunk.clone()));
         }
         pieces.push(encoder.end());
         pieces.concat()
     }
 
     #[test]
-    fn an_undecodable_backup_is_kept_only_if_it_is_newer_and_whole() {
+    fn an_undecodable_backup_is_kept_only_if_it_is_whole_and_newer_or_encrypted() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let is_kept = |bytes: &[u8]| {
             std::fs::write(file.path(), bytes).unwrap();
             check(file.path()).is_ok()
         };
-        let mut newer = backup_at(FormatLevel(FormatLevel::NEWEST.0 + 1));
-        assert!(is_kept(&newer));
-        assert!(!is_kept(&backup_at(FormatLevel::NEWEST)));
-        assert!(!is_kept(&newer[..newer.len() - 8]));
-        *newer.iter_mut().nth_back(12).unwrap() ^= 1;
-        assert!(!is_kept(&newer));
+        let plain = |level| backup_at(level, BackupBytes::new(level));
+        assert!(!is_kept(&plain(FormatLevel::NEWEST)));
+        for mut bytes in [plain(FormatLevel(FormatLevel::NEWEST.0 + 1)), encrypted()] {
+            assert!(is_kept(&bytes));
+            assert!(!is_kept(&bytes[..bytes.len() - 8]));
+            *bytes.iter_mut().nth_back(12).unwrap() ^= 1;
+            assert!(!is_kept(&bytes));
+        }
+    }
+
+    fn encrypted() -> Vec<u8> {
+        let level = FormatLevel::NEWEST;
+        backup_at(level, BackupBytes::secure(level, &[7; 32], 1))
+    }
+
+    /// The command lines of 0.4 and 0.5 decode the frames after the header as a ledger.
+    #[test]
+    fn an_encrypted_backup_looks_newer_to_an_older_command_line() {
+        let bytes = encrypted();
+        let mut frames = shoal_backup::frames::Frames::new(&bytes[12..], 12);
+        let frames = Vec::from_iter(std::iter::from_fn(|| frames.read(1).unwrap()));
+        assert!(State::verify(&frames[1..]).unwrap_err().needs_newer_build());
     }
 }

@@ -13,6 +13,7 @@ use shoal_host::clock;
 use shoal_ledger::SectionId;
 use shoal_ledger::snapshot::{ChunkSeen, look_at};
 use shoal_master::{MODULES, State};
+use shoal_pki::ClusterKey;
 use shoal_quorum::Membership;
 
 use super::entries::Wanted;
@@ -193,6 +194,21 @@ impl Chunks {
         self.all.push(chunk.clone());
     }
 
+    /// Reads all chunks of a backup, or only their checksums if its key is missing.
+    fn read(&mut self, backup: &mut Backup, key: Option<&ClusterKey>) -> Result<(), BackupError> {
+        match key {
+            Some(key) => backup.unlock(&key.backup_key())?,
+            None if backup.is_encrypted() => return backup.skip_chunks(),
+            None => {}
+        }
+        let mut offset = backup.offset();
+        while let Some(chunk) = backup.next_chunk()? {
+            self.show(offset, &chunk);
+            offset = backup.offset();
+        }
+        Ok(())
+    }
+
     /// The file's own ending, unless a chunk is damaged or a row does not decode.
     fn ending(&self, ending: Ending) -> Result<Ending, String> {
         if let Some((offset, why)) = self.wrong {
@@ -289,8 +305,10 @@ pub fn snapshot(path: &Path) -> Seen {
     Seen::new(path, "snapshot", &lines, document, ending)
 }
 
-/// Describes a backup.
-pub fn backup(path: &Path) -> Seen {
+const LOCKED: &str = "yes, so only its checksums were verified; pass --recovery-key FILE to verify and list the ledger";
+
+/// Describes a backup. Without its key, an encrypted one has only a header and checksums.
+pub fn backup(path: &Path, key: Option<&ClusterKey>) -> Seen {
     let mut chunks = Chunks::default();
     let mut lines = Vec::new();
     let mut head = json!({});
@@ -322,12 +340,12 @@ pub fn backup(path: &Path) -> Seen {
             "version": header.version,
             "membership": membership,
             "masters": header.masters,
+            "encrypted": backup.is_encrypted(),
         });
-        let mut offset = backup.offset();
-        while let Some(chunk) = backup.next_chunk()? {
-            chunks.show(offset, &chunk);
-            offset = backup.offset();
+        if backup.is_encrypted() {
+            lines.push(("encrypted", key.map_or(LOCKED, |_| "yes").to_owned()));
         }
+        chunks.read(&mut backup, key)?;
         Ok(Ending::Whole(backup.offset() + 8))
     });
     let ending = match read {
@@ -335,7 +353,9 @@ pub fn backup(path: &Path) -> Seen {
         Err(BackupError::Damaged { offset, why, .. }) => Ok(Ending::Damaged { offset, why }),
         Err(error) => Err(error.to_string()),
     };
-    lines.extend(chunks.lines());
+    if !chunks.all.is_empty() {
+        lines.extend(chunks.lines());
+    }
     let mut document = chunks.document();
     if let (Some(all), Value::Object(head)) = (document.as_object_mut(), head) {
         all.extend(head);

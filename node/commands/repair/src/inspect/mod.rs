@@ -18,6 +18,7 @@ use shoal_disk::{DataDirectory, recover};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 
+use crate::backup::read_key;
 use crate::offline::failed;
 use entries::Wanted;
 
@@ -31,6 +32,7 @@ const LOOKS: usize = 3;
 pub fn run(form: OutputForm, flags: &InspectFlags) -> Result<(), Failure> {
     let path = &flags.path;
     let cannot = |error| failed(&format!("cannot read {}: {error}", path.display()));
+    let key = flags.recovery_key.as_deref().map(read_key).transpose()?;
     let mut wanted = Wanted::new(flags.entries.clone());
     let mut report = Report::default();
     match inspect::kind_of(path).map_err(cannot)? {
@@ -38,7 +40,7 @@ pub fn run(form: OutputForm, flags: &InspectFlags) -> Result<(), Failure> {
         Kind::Log => report.log(path, &mut wanted),
         Kind::Segment => report.file(read(path, || file::segment(path, &mut wanted))),
         Kind::Snapshot => report.file(read(path, || file::snapshot(path))),
-        Kind::Backup => report.file(read(path, || file::backup(path))),
+        Kind::Backup => report.file(read(path, || file::backup(path, key.as_ref()))),
         Kind::Foreign => {
             return Err(Failure::new(
                 Exit::Failed,

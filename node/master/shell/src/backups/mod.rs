@@ -13,8 +13,8 @@ use shoal_host::clock;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_master::{Answer, Request};
-use shoal_pki::Authority;
 use shoal_pki::records::GossipKeys;
+use shoal_pki::{Authority, ClusterKey};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
@@ -45,10 +45,15 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// The backups of a master of a cluster.
-    pub fn new(schedule: Schedule, cluster: ClusterId, master: &Name) -> Backups {
+    /// The backups of a master of a cluster, which has a key if it uses TLS.
+    pub fn new(
+        schedule: Schedule,
+        cluster: ClusterId,
+        master: &Name,
+        key: Option<ClusterKey>,
+    ) -> Backups {
         Backups {
-            store: Store::new(schedule.directory.clone(), cluster, master),
+            store: Store::new(schedule.directory.clone(), cluster, master, key),
             schedule,
             error: watch::Sender::default(),
         }

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use shoal_api::{ClusterId, Name, Timestamp};
 use shoal_disk::{Backup, BackupHeader, create_private};
 use shoal_master::State;
+use shoal_pki::ClusterKey;
 
 use super::file;
 use crate::limits;
@@ -33,13 +34,23 @@ pub struct Stored {
 pub struct Store {
     directory: PathBuf,
     prefix: String,
+    key: Option<ClusterKey>,
 }
 
 impl Store {
-    /// The store in a directory, which other masters and clusters may share.
-    pub fn new(directory: PathBuf, cluster: ClusterId, master: &Name) -> Store {
+    /// The store in a directory, which other masters and clusters may share. Only new backups need the key.
+    pub fn new(
+        directory: PathBuf,
+        cluster: ClusterId,
+        master: &Name,
+        key: Option<ClusterKey>,
+    ) -> Store {
         let prefix = format!("shoal-{:08x}-{master}-", cluster.0 >> 96).replace('/', "_");
-        Store { directory, prefix }
+        Store {
+            directory,
+            prefix,
+            key,
+        }
     }
 
     /// The backups, oldest first.
@@ -67,7 +78,8 @@ impl Store {
         self.check_space()?;
         let partial = self.directory.join(format!("{}partial", self.prefix));
         let path = self.path_at(header.taken);
-        let written = write(&partial, header, state).and_then(|()| fs::rename(&partial, &path));
+        let written = write(&partial, header, state, self.key.as_ref())
+            .and_then(|()| fs::rename(&partial, &path));
         if written.is_err() {
             // The next attempt replaces a file that cannot be removed now.
             let _ = fs::remove_file(&partial);
@@ -120,18 +132,23 @@ impl Store {
     }
 }
 
-fn write(path: &std::path::Path, header: &BackupHeader, state: &State) -> io::Result<()> {
+fn write(
+    path: &std::path::Path,
+    header: &BackupHeader,
+    state: &State,
+    key: Option<&ClusterKey>,
+) -> io::Result<()> {
     let _ = fs::remove_file(path);
     let out = create_private(path)?;
     let (mut writer, (failed, errors)) = (out.try_clone()?, mpsc::sync_channel(1));
-    file::encode(header, state, move |piece| {
+    file::encode(header, state, key, move |piece| {
         if let Err(error) = writer.write_all(&piece) {
             // Only the first error is kept.
             drop(failed.try_send(error));
         }
     });
     errors.try_recv().map_or_else(|_| out.sync_all(), Err)?;
-    let hash = file::verify(path).map_err(io::Error::other)?;
+    let hash = file::verify(path, key).map_err(io::Error::other)?;
     match hash == state.hash() {
         true => Ok(()),
         false => Err(io::Error::other("the file differs from the ledger")),
@@ -162,15 +179,15 @@ mod tests {
     fn verification_finds_damage() {
         let (directory, state) = (tempfile::tempdir().unwrap(), State::default());
         let path = directory.path().join("backup");
-        write(&path, &header(1), &state).unwrap();
-        assert_eq!(file::verify(&path), Ok(state.hash()));
+        write(&path, &header(1), &state, None).unwrap();
+        assert_eq!(file::verify(&path, None), Ok(state.hash()));
         let mut bytes = fs::read(&path).unwrap();
         let middle = bytes.len() / 2;
         fs::write(&path, &bytes[..middle]).unwrap();
-        assert!(file::verify(&path).is_err());
+        assert!(file::verify(&path, None).is_err());
         bytes[middle] ^= 1;
         fs::write(&path, bytes).unwrap();
-        assert!(file::verify(&path).is_err());
+        assert!(file::verify(&path, None).is_err());
     }
 
     #[test]
@@ -178,7 +195,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = |name| {
             let name = Name::new(name).unwrap();
-            Store::new(directory.path().to_owned(), ClusterId(1), &name)
+            Store::new(directory.path().to_owned(), ClusterId(1), &name, None)
         };
         let hours = |store: Store| -> Vec<u64> {
             store.list().iter().map(|it| it.header.index.0).collect()

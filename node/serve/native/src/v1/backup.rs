@@ -35,7 +35,13 @@ pub(super) async fn backup(call: &Call<'_>) -> Outcome {
         )));
     };
     let index = view.index.0;
-    let encode = move || (file::encode_verified(&header, &view.state), place);
+    let key = call.api.cluster_key().cloned();
+    let encode = move || {
+        (
+            file::encode_verified(&header, &view.state, key.as_ref()),
+            place,
+        )
+    };
     let (encoded, place) = tokio::task::spawn_blocking(encode)
         .await
         .map_err(unverified)?;

@@ -28,7 +28,7 @@ pub(in crate::v1) struct Session {
     /// As at the start of the job.
     pub target: TargetRecord,
     pub runtime: Handle,
-    key: ClusterKey,
+    pub key: ClusterKey,
     /// The term in which this master led at the start of the job.
     term: Option<Term>,
     /// Whether a write has failed for lack of room.

@@ -262,7 +262,7 @@ fn ledger(session: &Session) -> Stored {
     let header = file::header(&view).ok_or_else(|| failure("the ledger is empty"))?;
     let bytes = Rc::new(RefCell::new(Vec::<u8>::new()));
     let sink = Rc::clone(&bytes);
-    file::encode(&header, &view.state, move |piece| {
+    file::encode(&header, &view.state, Some(&session.key), move |piece| {
         sink.borrow_mut().extend_from_slice(&piece)
     });
     let stored = repository.store("ledger.backup", &bytes.borrow())?;
