@@ -15,7 +15,9 @@ use shoal_serve_core::lease::Lease;
 use shoal_serve_core::review::IsDryRun;
 use shoal_serve_core::route::{self, Door, Endpoint, Page, Routed};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{access, audit, authentication, basics, copy, cors, listing, origin};
+use shoal_serve_core::{
+    access, audit, authentication, basics, copy, cors, listing, origin, values,
+};
 use shoal_serve_edge::{editor, projects, rollouts, sites};
 use shoal_serve_marathon::{chronos, marathon, service};
 use shoal_serve_mesos::{
@@ -110,6 +112,10 @@ async fn answer(
     }
     match (&routed.endpoint, api.master.get()) {
         (Endpoint::Scheduler, Some(master)) => scheduler::call(api, caller, master, request).await,
+        (endpoint, _) if values::needs_filter(caller, endpoint) => {
+            let reply = Box::pin(dispatch(api, door, caller, routed, request)).await;
+            Box::pin(values::filter_reply(api, reply)).await
+        }
         // This future is as large as the largest handler's. Unboxed, it would be copied for every
         // scheduler call.
         _ => Box::pin(dispatch(api, door, caller, routed, request)).await,

@@ -19,6 +19,7 @@ mod shutdown;
 mod tokens;
 mod upgrade;
 mod usage_history;
+mod values;
 mod volumes;
 
 pub use shoal_fixture::secure::{FIRST, SecureCluster};

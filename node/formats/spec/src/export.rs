@@ -31,6 +31,9 @@ pub use policy::constraint;
 /// The route that returns [`Specs`]: everything, or with `/NAME` the services and jobs of that name.
 pub const PATH: &str = "/shoal/v1/specs";
 
+/// What a caller that may not read secrets gets in place of a value. No definition may contain it.
+pub const HIDDEN: &str = "(hidden by shoal)";
+
 /// A definition in the native format.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exported<T> {

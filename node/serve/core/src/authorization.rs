@@ -237,6 +237,7 @@ pub fn define(
     new: &ServiceSpec,
     old: Option<&ServiceSpec>,
 ) -> Result<(), Denied> {
+    crate::values::refuse_placeholder(&new.definition)?;
     let caller = &caller.as_manager();
     let known = old.map_or(&[][..], |old| &old.dependencies);
     depend(caller, &new.dependencies, known)?;
@@ -263,16 +264,17 @@ pub fn define(
     crate::teams::may_define(caller, state, new, old)
 }
 
-/// Whether the caller may use the host ports of a job, apart from those that `old` has.
+/// Whether the caller may write this definition of a job. It may keep the host ports that `old` has.
 ///
 /// # Errors
 /// [`Denied`].
-pub fn job_ports(
+pub fn define_job(
     caller: &Caller,
     state: &State,
     new: &JobSpec,
     old: Option<&JobSpec>,
 ) -> Result<(), Denied> {
+    crate::values::refuse_placeholder(&new.definition)?;
     let is_kept =
         |port| old.is_some_and(|it| host_ports::includes(&it.task.resources, "ports", port));
     host_ports::ranges(&new.task.resources, "ports")

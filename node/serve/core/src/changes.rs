@@ -69,7 +69,7 @@ pub fn may_write_job(
         shoal_api::nfs::mounts(&job.demands),
     )?;
     let old = jobs.job(&job.name);
-    authorization::job_ports(caller, state, &job.spec, old.map(|it| &*it.spec))?;
+    authorization::define_job(caller, state, &job.spec, old.map(|it| &*it.spec))?;
     if let Trigger::Parents(parents) = &job.spec.trigger {
         let known = old.map_or(&[][..], JobRow::parents);
         for parent in parents.iter().filter(|parent| !known.contains(parent)) {

@@ -6,7 +6,7 @@
 //!   and metrics.
 //! - `identity`, `authentication`, `authenticator`, `root`, `lease`: authentication, and token
 //!   expiry in streams.
-//! - `access`, `authorization`, `teams`, `lanes`, `audit`: authorization and the audit log.
+//! - `access`, `authorization`, `teams`, `lanes`, `values`, `audit`: authorization and the audit log.
 //! - `origin`, `page`, `cors`, `websocket`: browser requests.
 //! - `changes`, `review`, `publishing`: checks of changes, and dry runs.
 //! - `listing`, `lines`, `moment`, `facts`, `discovery`: read endpoints.
@@ -60,6 +60,7 @@ pub mod state;
 pub mod streams;
 pub mod teams;
 pub mod usage;
+pub mod values;
 
 pub use shoal_consequences::visibility;
 pub mod websocket;

@@ -133,6 +133,13 @@ impl<'a> Moment<'a> {
         }
     }
 
+    fn hides_values(&self) -> bool {
+        match self.shown {
+            Shown::Work(sight) | Shown::Roles(sight) | Shown::Quotas(sight) => sight.hides_values(),
+            Shown::All => false,
+        }
+    }
+
     fn address(&self, agent: AgentId) -> Option<IpAddr> {
         self.offers.agent(agent)?.info.http.ip()
     }
@@ -163,6 +170,7 @@ impl<'a> Moment<'a> {
             state: state.seen_by(aware),
             statuses: statuses(&task.row.statuses, aware),
             launched: task.row.launched,
+            hides_values: self.hides_values(),
         }
     }
 
@@ -179,6 +187,7 @@ impl<'a> Moment<'a> {
             state: task.state.seen_by(aware),
             statuses: statuses(&task.statuses, aware),
             launched: task.ended,
+            hides_values: self.hides_values(),
         }
     }
 

@@ -201,7 +201,10 @@ impl Call<'_> {
             let rows = jobs.jobs().filter(|(name, row)| sees(sight, name, row));
             let rows = rows.map(|(name, row)| show::job(name, row)).filter(|job| {
                 let has = |key: &str, part: &Option<String>| {
-                    let text = job[key].as_str().unwrap_or_default().to_lowercase();
+                    // A filter on a hidden command would reveal it, letter by letter.
+                    let is_shown = key == "name" || !sight.hides_values();
+                    let text = job[key].as_str().filter(|_| is_shown);
+                    let text = text.unwrap_or_default().to_lowercase();
                     part.as_ref().is_none_or(|part| text.contains(part))
                 };
                 // Source: Chronos. `any` only adds jobs that the other filters exclude.

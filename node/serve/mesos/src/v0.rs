@@ -70,7 +70,7 @@ pub async fn answer(
     let (of_agent, of_framework) = (value("slave_id"), value("framework_id"));
     let tasks = TaskQuery::parse(value);
     let sight = api.policy.sight(caller);
-    let common = !sight.is_limited() && callback.is_none();
+    let common = !sight.is_limited() && !sight.hides_values() && callback.is_none();
     let line = api.lines.of(listing).filter(|_| common);
     let index = view.index;
     let asked = Asked {

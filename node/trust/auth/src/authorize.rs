@@ -168,6 +168,7 @@ impl Policy {
         Sight {
             acls: acls.map(|acls| (acls, caller.principal.clone())),
             prefix: caller.prefix().cloned(),
+            hides_values: caller.may_read_values().is_err(),
         }
     }
 }
@@ -177,22 +178,34 @@ impl Policy {
 pub struct Sight {
     acls: Option<(Arc<Acls>, Option<Principal>)>,
     prefix: Option<Prefix>,
+    hides_values: bool,
 }
 
 impl From<Prefix> for Sight {
     /// What a token with this prefix sees in a cluster without ACLs.
     fn from(prefix: Prefix) -> Sight {
         Sight {
-            acls: None,
             prefix: Some(prefix),
+            ..Sight::default()
         }
     }
 }
 
 impl Sight {
-    /// Whether it can hide anything.
+    /// Whether it hides the environment, the inline files and the commands of the objects that it shows.
+    pub fn hides_values(&self) -> bool {
+        self.hides_values
+    }
+
+    /// Whether it can hide an object.
     pub fn is_limited(&self) -> bool {
         self.acls.is_some() || self.prefix.is_some()
+    }
+
+    /// The same filter, without the restrictions of the ACLs.
+    #[must_use]
+    pub fn without_acls(self) -> Sight {
+        Sight { acls: None, ..self }
     }
 
     /// The prefix that it is limited to.

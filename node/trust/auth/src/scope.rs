@@ -112,6 +112,31 @@ impl Caller {
         self.check_prefix(format_args!("{verb} the secret '{path}'"), is_covered)
     }
 
+    /// Checks that it may read the values in the definitions and sandboxes that it sees, which can be passwords.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_read_values(&self) -> Result<(), Denied> {
+        let own = self.prefix().map(Prefix::to_string);
+        self.may_use_secret(SecretUse::Read, &own.unwrap_or_default())
+    }
+
+    /// Checks that it may read the file at a path in a sandbox. Any file except a log can hold values.
+    ///
+    /// # Errors
+    /// [`Denied`].
+    pub fn may_read_sandbox_file(&self, path: &str) -> Result<(), Denied> {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        let (stem, rotation) = name.split_once('.').unwrap_or((name, "0"));
+        if matches!(stem, "stdout" | "stderr") && rotation.parse::<u32>().is_ok() {
+            return Ok(());
+        }
+        self.may_read_values().map_err(|denied| Denied::Token {
+            error: format!("{denied}, or sandbox files other than the logs"),
+            hint: denied.hint(),
+        })
+    }
+
     /// Checks that it may read or change a volume that tasks of this user have written. Root in a confined container
     /// could mount the volume, so that grant is enough.
     ///

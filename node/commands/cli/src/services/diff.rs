@@ -95,10 +95,12 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             definitions.iter().partition(|one| one.native.is_some());
         for one in native {
             let (old, new) = native_pair(client, one)?;
+            require_values(&json!(old))?;
             compare(&one.name, "", &old.unwrap_or(json!({})), &new, &mut rows);
         }
         for one in foreign.iter().filter(|one| one.kind != Kind::Job) {
             for (id, old, new) in foreign::plan::pairs(client, one)? {
+                require_values(&old)?;
                 compare(&id, "", &old, &new, &mut rows);
             }
         }
@@ -201,6 +203,7 @@ fn version_rows(
     let versions = [Some(&*from), to.as_deref()];
     let [old, new] = versions.map(|version| Stored::fetch(client, name, version));
     let (old, new, mut rows) = (old?, new?, Vec::new());
+    require_values(&json!([&old.native, &new.native]))?;
     let is_native = form == OutputForm::Table && old.complete && new.complete;
     let is_stored_at = |it, level| store::service("a", it, level).is_ok();
     let is_lossy = |it| {
@@ -224,6 +227,16 @@ fn version_rows(
     let (before, after) = (native_only(old.extension)?, native_only(new.extension)?);
     compare(name, "", &before, &after, &mut rows);
     Ok(rows)
+}
+
+/// A comparison with placeholders would miss changes, or invent them.
+fn require_values(deployed: &Value) -> Result<(), Failure> {
+    if deployed.to_string().contains(export::HIDDEN) {
+        let why = "this token may not read the values that `shoal diff` compares";
+        let hint = "use `shoal plan`, or a token that may read secrets";
+        return Err(Failure::new(Exit::Usage, why, hint));
+    }
+    Ok(())
 }
 
 /// What the master stores of one version. A master of release 0.1 shows none of it.

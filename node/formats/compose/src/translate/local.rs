@@ -127,7 +127,7 @@ pub(super) fn file(bytes: &[u8], mode: u32) -> Value {
     json!({ "content": text, "base64": text.is_none().then(|| BASE64_STANDARD.encode(bytes)), "mode": mode })
 }
 
-/// Warns if a part of the definition, which every viewer can read, contains a private key.
+/// Warns if a part of the definition, which is not encrypted, contains a private key.
 pub(super) fn check_private_key(part: &Value, at: Position, key: &str, report: &mut Report) {
     if part.to_string().contains("PRIVATE KEY-----") {
         report.warn_as(

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use shoal_api::{Command, ContainerId, TaskSpec};
 
 use super::{Run, Stage};
-use crate::executor;
 use crate::json::write;
 use crate::listing::entry;
 use crate::listing::stream::Stream;
@@ -110,7 +109,7 @@ impl Executor<'_> {
         let (own, spec) = (self.own, self.own.task.spec);
         if own.is_executor() {
             return get_executors::Executor {
-                executor_info: Some(executor::info(spec, own.task.role)),
+                executor_info: Some(own.task.executor_info()),
             };
         }
         let task = show::task(&own.task);
@@ -151,7 +150,7 @@ pub(super) fn name(run: &Run<'_>) -> String {
     if run.is_executor() {
         return spec.name.to_string();
     }
-    let (start, command, end) = match &spec.command {
+    let (start, command, end) = match spec.command.as_ref().filter(|_| !run.task.hides_values) {
         Some(Command::Shell(text)) => ("sh -c '", text.to_string(), "'"),
         Some(Command::Exec { program, .. }) => ("", program.to_string(), ""),
         Some(Command::Image { arguments }) => ("", arguments.join(" "), ""),

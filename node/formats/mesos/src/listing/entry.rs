@@ -1,6 +1,5 @@
 //! Writes one agent, framework, task or offer for a v0 listing.
 
-use prost::Message as _;
 use shoal_api::offer::Offer;
 use shoal_api::{Capability, ContainerId, FrameworkInfo, Timestamp};
 
@@ -9,7 +8,6 @@ use super::values::{self, Sum};
 use super::{AgentEntry, FrameworkEntry, Source, StatusEntry, TaskEntry, Tasks};
 use crate::call::{self, volume::without_secrets};
 use crate::event::{container_status, has_container, usage};
-use crate::executor;
 use crate::json::{Message, write};
 use crate::master::{self, AGENT_CAPABILITIES, MESOS_VERSION};
 use crate::operator::show;
@@ -141,7 +139,7 @@ pub fn framework(out: &mut Stream<'_>, framework: &FrameworkEntry<'_>, source: &
 
 /// An executor, as an item.
 fn push_executor(out: &mut Stream<'_>, entry: &TaskEntry<'_>) {
-    let info = executor::info(entry.spec, entry.role);
+    let info = entry.executor_info();
     out.item();
     out.open('{');
     write::text(out.key("executor_id"), entry.spec.id.executor().as_str());
@@ -274,7 +272,7 @@ pub fn task(out: &mut Stream<'_>, task: &TaskEntry<'_>) {
         &task.statuses,
         |out, entry| status(out, entry, task),
     );
-    let raw = v1::TaskInfo::decode(&*spec.raw).unwrap_or_default();
+    let raw = task.info();
     if !raw.limits.is_empty() {
         let limits = object.field(",\"limits\":");
         write::map(limits, &raw.limits, |out, limit| {

@@ -195,6 +195,40 @@ pub struct TaskEntry<'a> {
     pub statuses: Vec<StatusEntry<'a>>,
     /// When it was launched, or found.
     pub launched: Timestamp,
+    /// Whether to omit its commands, their environment and its data.
+    pub hides_values: bool,
+}
+
+impl TaskEntry<'_> {
+    /// The task as its framework described it, for the fields that listings show.
+    pub(crate) fn info(&self) -> v1::TaskInfo {
+        let mut info =
+            <v1::TaskInfo as prost::Message>::decode(&*self.spec.raw).unwrap_or_default();
+        if self.hides_values {
+            if let Some(check) = &mut info.health_check {
+                check.command = None;
+            }
+            info.container.iter_mut().for_each(hide_options);
+        }
+        info
+    }
+
+    /// The executor as its framework described it.
+    pub(crate) fn executor_info(&self) -> v1::ExecutorInfo {
+        let mut info = crate::executor::info(self.spec, self.role);
+        if self.hides_values {
+            (info.command, info.data) = (None, None);
+            info.container.iter_mut().for_each(hide_options);
+        }
+        info
+    }
+}
+
+/// Docker's options can set variables.
+fn hide_options(container: &mut v1::ContainerInfo) {
+    if let Some(docker) = &mut container.docker {
+        docker.parameters.clear();
+    }
 }
 
 /// One status update of a task.

@@ -11,7 +11,6 @@ use super::show;
 use crate::call::constraints_to_wire;
 use crate::codec::Codec;
 use crate::event;
-use crate::executor;
 use crate::json::{Message, write};
 use crate::listing::{
     FrameworkEntry, Identity, OperationEntry, Source, TaskEntry, Tasks, listed, role_entries,
@@ -102,7 +101,7 @@ fn executors(document: &mut Document, source: &dyn Source) {
     let all = frameworks.iter();
     let all = all.flat_map(|framework| source.executors(framework.id));
     let shown = |entry: TaskEntry<'_>| response::get_executors::Executor {
-        executor_info: Some(executor::info(entry.spec, entry.role)),
+        executor_info: Some(entry.executor_info()),
         agent_id: Some(show::agent_id(entry.agent)),
     };
     document.list(Field(1, "executors"), all.map(shown));

@@ -168,7 +168,7 @@ pub fn offer(
 /// A task.
 pub fn task(task: &TaskEntry<'_>) -> v1::Task {
     let TaskEntry { spec, .. } = task;
-    let raw = v1::TaskInfo::decode(&*spec.raw).unwrap_or_default();
+    let raw = task.info();
     let sent = task.statuses.iter().rev().find(|s| s.update.is_some());
     let host = spec.host();
     let whose = Whose {

@@ -296,6 +296,7 @@ impl Recorded {
             state,
             statuses: task.said.iter().map(status).collect(),
             launched: at(launched),
+            hides_values: false,
         }
     }
 

@@ -70,6 +70,7 @@ impl Selection {
                 all.add_lane(name, &record.definition);
             }
         }
+        shoal_serve_core::values::filter_specs(sight, &mut all);
         let toml = all.to_toml();
         if toml.is_empty() {
             let kind = self.kind.as_deref().unwrap_or("service, job or lane");

@@ -95,7 +95,7 @@ fn plan_objects(
                 let add = |specs: &mut Specs, it: &MultiSite| specs.multi_site.push(it.clone());
                 changes.push(PlannedChange {
                     sites: Some(sites),
-                    ..describe((kind, name), outcome, (old, wanted), add)
+                    ..describe(&sight, (kind, name), outcome, (old, wanted), add)
                 });
                 multi_site.push(wanted.clone());
             }

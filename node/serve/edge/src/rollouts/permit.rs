@@ -77,7 +77,7 @@ impl Permit<'_> {
                     allowed(authorization::define(self.caller, state, &app.spec, None))
                 }
                 Member::Job(job) => {
-                    allowed(authorization::job_ports(
+                    allowed(authorization::define_job(
                         self.caller,
                         state,
                         &job.spec,

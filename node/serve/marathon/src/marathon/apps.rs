@@ -39,6 +39,8 @@ impl Call<'_> {
         };
         let part = |name| query(self.query, name).map(|text| text.to_lowercase());
         let (cmd, id) = (part("cmd"), part("id"));
+        // A filter on a hidden command would reveal it, letter by letter.
+        let reads_commands = !self.sight().hides_values();
         let is_wanted = move |own: &ServiceId, row: &ServiceRow| {
             let has = |text: &str, part: &Option<String>| {
                 part.as_ref()
@@ -51,7 +53,7 @@ impl Call<'_> {
             let labels = kept.get("labels").and_then(Value::as_object);
             let command = kept.get("cmd").and_then(Value::as_str);
             let mut selector = selector.iter();
-            has(command.unwrap_or_default(), &cmd)
+            has(command.filter(|_| reads_commands).unwrap_or_default(), &cmd)
                 && selector.all(|selector| selector.matches(labels))
         };
         self.listed("apps", "", is_wanted).await

@@ -12,6 +12,7 @@ use shoal_master::Position;
 use shoal_master_shell::status_cache::StatusCache;
 use shoal_serve_core::followers::{Ended, Follower, Kind};
 use shoal_serve_core::reader::Reader;
+use shoal_serve_core::values;
 
 use super::news::{Plans, tell};
 use super::{Call, Outcome, told};
@@ -42,6 +43,7 @@ impl Call<'_> {
                 Some("light") => Plans::Light,
                 Some(_) | None => Plans::Whole,
             },
+            hides_values: sight.hides_values(),
             reader,
         };
         let attached = json!({
@@ -60,6 +62,7 @@ struct Pump {
     at: Position,
     kinds: Vec<String>,
     plans: Plans,
+    hides_values: bool,
     reader: Reader,
 }
 
@@ -79,7 +82,10 @@ impl Pump {
             let entries = entries.map_err(|_| Ended::Behind)?;
             for entry in &entries {
                 for event in &entry.events {
-                    for told in tell(event, self.plans) {
+                    for mut told in tell(event, self.plans) {
+                        if self.hides_values {
+                            values::hide(&mut told);
+                        }
                         self.put(&told, &mut piece);
                     }
                     self.reader.send_long(&mut piece).await?;
@@ -167,6 +173,7 @@ mod tests {
             },
             kinds: vec!["app_terminated_event".to_owned()],
             plans: Plans::Light,
+            hides_values: false,
             reader,
         };
         let attached = json!({ "eventType": "event_stream_attached" });

@@ -240,6 +240,11 @@ async fn of_files(
         Ok(None) => {}
         Err(refusal) => return *refusal,
     }
+    if to_list.is_none()
+        && let Err(denied) = caller.may_read_sandbox_file(path)
+    {
+        return reply::forbidden(&denied);
+    }
     if let Err(denied) = files::may_read(api, caller, window, path).await {
         return reply::forbidden(&denied);
     }

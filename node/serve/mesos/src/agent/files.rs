@@ -42,6 +42,11 @@ pub async fn answer(
         Ok(None) => {}
         Err(refusal) => return *refusal,
     }
+    if which != Files::Browse
+        && let Err(denied) = caller.may_read_sandbox_file(&path)
+    {
+        return reply::forbidden(&denied);
+    }
     if let Err(denied) = may_read(api, caller, window, &path).await {
         return reply::forbidden(&denied);
     }

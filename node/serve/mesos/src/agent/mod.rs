@@ -69,7 +69,7 @@ pub async fn answer(
         Own::Containers => in_containers(api, window, sight, asked, push_containers).await,
         // As in Mesos, a caller with access to this endpoint sees all tasks.
         Own::Statistics => {
-            let all = Sight::default();
+            let all = sight.without_acls();
             in_containers(api, window, all, asked, push_statistics).await
         }
         Own::Snapshot => match window.view().await {
@@ -208,7 +208,7 @@ fn with_state<T>(
             .map(|task| Run {
                 usage: usage.get(&task.assignment.key).cloned(),
                 hidden: !shown.has(task),
-                ..run(window, task)
+                ..run(window, task, shown.0)
             })
             .collect(),
     })
@@ -224,7 +224,7 @@ fn master_host(api: &Api) -> Option<String> {
         .map(|http| http.host.to_string())
 }
 
-fn run<'a>(window: &AgentHandle, task: &'a TaskView) -> Run<'a> {
+fn run<'a>(window: &AgentHandle, task: &'a TaskView, sight: &Sight) -> Run<'a> {
     let assignment = &task.assignment;
     Run {
         task: TaskEntry {
@@ -241,6 +241,7 @@ fn run<'a>(window: &AgentHandle, task: &'a TaskView) -> Run<'a> {
                 .first()
                 .map(|update| update.timestamp)
                 .unwrap_or_default(),
+            hides_values: sight.hides_values(),
         },
         stage: match (task.forgotten, task.state.is_terminal()) {
             (true, _) => Stage::Completed,

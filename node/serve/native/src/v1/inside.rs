@@ -34,7 +34,7 @@ use tokio::sync::mpsc;
 use super::task_ports::ports_of;
 use super::tasks;
 use super::tasks::{Meant, Which};
-use super::{Call, Outcome, names};
+use super::{Call, Outcome, allowed, names};
 use crate::limits;
 
 /// How many agents are asked at once for the resource usage of their tasks.
@@ -175,6 +175,7 @@ pub(super) async fn task_files(call: &Call<'_>, task: &str) -> Outcome {
 pub(super) async fn task_file(call: &Call<'_>, task: &str) -> Outcome {
     let (_, task) = launched(call, task, Which::Any, List::AccessSandboxes).await?;
     let path = call.parameter("path").unwrap_or_default();
+    allowed(call.caller.may_read_sandbox_file(&path))?;
     let request = question("/file", &[("path", &path_in(&task, &path))]);
     let response = ask_agent(call, task.agent, request).await?;
     Ok(passed_on(response))

@@ -110,7 +110,12 @@ pub(super) async fn definition(call: &Call<'_>, name: &str) -> Outcome {
         instances: spec.instances,
         ports: spec.ports.iter().map(|port| port.port).collect(),
     };
-    Ok(listing(&view, &stored))
+    if !call.sight().hides_values() {
+        return Ok(listing(&view, &stored));
+    }
+    let mut shown = serde_json::json!(stored);
+    shoal_serve_core::values::hide(&mut shown);
+    Ok(listing(&view, &shown))
 }
 
 pub(super) fn visible_service<'v>(

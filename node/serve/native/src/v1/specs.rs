@@ -9,6 +9,7 @@ use shoal_builtin::services::ServiceRow;
 use shoal_http::reply;
 use shoal_lanes::LaneRecord;
 use shoal_master::View;
+use shoal_serve_core::values;
 use shoal_serve_core::visibility::{Seen, sees};
 use shoal_spec::export::Specs;
 
@@ -66,6 +67,7 @@ pub(super) async fn specs(call: &Call<'_>, name: Option<String>) -> Outcome {
                 Definition::Lane(name, record) => specs.add_lane(name, &record.definition),
             }
         }
+        values::filter_specs(&sight, &mut specs);
         specs
     })
     .await

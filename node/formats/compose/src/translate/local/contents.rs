@@ -65,7 +65,7 @@ impl Contents<'_> {
         is_plain.then(|| json!({ "files": all, "files_owner": self.owner(self.path) }))
     }
 
-    /// The native keys of a directory that a definition can hold exactly, and that has nothing to hide from its viewers.
+    /// The native keys of a directory that a definition can hold exactly, and that has no private files.
     pub fn public_copy(&self) -> Option<Value> {
         let keys = self.fits(SEED_ENTRIES, SEED_BYTES).then(|| self.copy())??;
         let is_public = |file: &Value| {

@@ -212,6 +212,10 @@ impl Planner {
         let (mut writes, mut subject) = (Transaction::new(records), None);
         let mut count = records.list::<LaneRecord>().count();
         for (name, lane) in &request.lane {
+            shoal_serve_core::values::refuse_placeholder(
+                serde_json::json!(lane).to_string().as_bytes(),
+            )
+            .map_err(about("lane", name))?;
             let spec = store::lane(name, lane, self.now.level).map_err(invalid("lane", name))?;
             let old = records.get::<LaneRecord>(name).map(|old| old.spec());
             for spec in old.iter().flatten().chain([&spec]) {

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::json;
 use shoal_api::service::ServiceKind;
 use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
+use shoal_auth::authorize::Sight;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, ServiceChange, ServiceRow, Wanted};
 use shoal_http::reply::{self, Reply};
@@ -17,7 +18,7 @@ use shoal_master::batch::Step;
 use shoal_master::{Refused, View};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::visibility::sees;
-use shoal_serve_core::{changes, listing};
+use shoal_serve_core::{changes, listing, values};
 use shoal_spec::apply::{Apply, Outcome, differing_keys};
 use shoal_spec::export::Specs;
 use shoal_v1::placement::Forecast;
@@ -71,9 +72,10 @@ impl Planner {
             let (old, spec) = (self.visible(&id), spec.expect("a draft removes nothing"));
             let (name, both) = (id.as_str(), (old.map(|row| &*row.spec), &spec));
             let add = |specs: &mut Specs, spec: &_| specs.add_service(&id, spec);
+            let outcome = outcomes.services[name];
             let mut change = PlannedChange {
                 instances: Some(instances(view, old, &spec)),
-                ..describe(("service", name), outcomes.services[name], both, add)
+                ..describe(&sight, ("service", name), outcome, both, add)
             };
             let digests =
                 |it: &ServiceSpec| Service::stored(&it.definition).unwrap_or_default().digests;
@@ -90,13 +92,15 @@ impl Planner {
             let old = old.filter(|row| sees(&sight, &job.name, row));
             let (name, both) = (job.name.as_str(), (old.map(|row| &*row.spec), &job.spec));
             let add = |specs: &mut Specs, spec: &_| specs.add_job(name, spec);
-            changes.push(describe(("job", name), outcomes.jobs[name], both, add));
+            let outcome = outcomes.jobs[name];
+            changes.push(describe(&sight, ("job", name), outcome, both, add));
         }
         for (name, lane) in &request.lane {
             let (old, new) = (specs::lanes(view, &sight, Some(name)), json!(lane));
             let both = (old.first().map(|it| &it.1.definition), &new.to_string());
             let add = |specs: &mut Specs, native: &String| specs.add_lane(name, native);
-            changes.push(describe(("lane", name), outcomes.lanes[name], both, add));
+            let outcome = outcomes.lanes[name];
+            changes.push(describe(&sight, ("lane", name), outcome, both, add));
         }
         all.jobs = draft.jobs;
         let forecast = self.forecast(all);
@@ -193,6 +197,7 @@ impl Planner {
 
 /// Writes both definitions with the same exporter, so that they differ only where their meaning does.
 pub fn describe<T>(
+    sight: &Sight,
     (kind, name): (&str, &str),
     outcome: Outcome,
     (old, new): (Option<&T>, &T),
@@ -202,6 +207,7 @@ pub fn describe<T>(
         let mut specs = Specs::default();
         add(&mut specs, definition);
         let keys = json!(specs.document)[kind][name.trim_start_matches('/')].take();
+        values::filter_specs(sight, &mut specs);
         (specs.to_toml(), keys)
     };
     let ((before, old), (after, new)) = (old.map(export).unwrap_or_default(), export(new));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use shoal_api::TaskState;
 use shoal_api::service::ServiceKind;
+use shoal_auth::authorize::Sight;
 use shoal_builtin::services::ServiceRow;
 use shoal_http::reply;
 use shoal_spec::export;
@@ -42,6 +43,7 @@ pub(super) async fn list_services(call: &Call<'_>) -> Outcome {
         let (page, total) = paging.page(rows);
         let services = page.into_iter().map(|(id, row, summary)| {
             entry(
+                &sight,
                 row,
                 summary.unwrap_or_else(|| summarize(id, row)),
                 details(row),
@@ -59,7 +61,7 @@ pub(super) async fn show_service(call: &Call<'_>, name: &str) -> Outcome {
     let inspector = of_ledger(&view, &sight);
     let summary = inspector.summarizer()(&id, row);
     let details = details(&inspector)(row);
-    Ok(listing(&view, &entry(row, summary, details)))
+    Ok(listing(&view, &entry(&sight, row, summary, details)))
 }
 
 fn site(row: &ServiceRow) -> Option<&str> {
@@ -99,7 +101,12 @@ fn details(inspector: &Inspector<'_>) -> impl Fn(&ServiceRow) -> ServiceDetails 
     }
 }
 
-fn entry(row: &ServiceRow, summary: ServiceSummary, details: ServiceDetails) -> ServiceEntry {
+fn entry(
+    sight: &Sight,
+    row: &ServiceRow,
+    summary: ServiceSummary,
+    details: ServiceDetails,
+) -> ServiceEntry {
     let (native, resources) = (export::service(&row.spec).native, &row.spec.task.resources);
     let scaling = match row.spec.kind {
         ServiceKind::Counted => "fixed",
@@ -107,6 +114,7 @@ fn entry(row: &ServiceRow, summary: ServiceSummary, details: ServiceDetails) -> 
         ServiceKind::Everywhere => "system",
     };
     let command = native.command.map(|command| match command {
+        Command::Shell(_) | Command::Exec(_) if sight.hides_values() => export::HIDDEN.to_owned(),
         Command::Shell(line) => line,
         Command::Exec(words) => words.join(" "),
     });

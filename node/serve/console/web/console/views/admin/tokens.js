@@ -12,7 +12,7 @@ import { DAY, ShownOnce, WithTls } from "./credentials.js";
 
 const REVOKE = "POST tokens/{token}/revoke";
 const ROLES = {
-  viewer: "reads state, logs and files",
+  viewer: "reads state and logs",
   operator: "also restarts, scales and rolls back",
   deployer: "also manages workloads and secrets",
   admin: "also manages the cluster",
