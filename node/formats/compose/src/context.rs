@@ -26,6 +26,10 @@ pub struct Context {
     pub kept_mounts: BTreeSet<String>,
     /// Whether the mounts of all services stay so.
     pub keeps_all_mounts: bool,
+    /// The Compose names of the unchanged services whose ports and networks stay as open as they are deployed.
+    pub kept_exposure: BTreeSet<String>,
+    /// Whether those of all services stay so.
+    pub keeps_all_exposure: bool,
     /// Where the project's data is today.
     pub storage: Storage,
     /// The native names of the volumes whose NFS options are ignored.
@@ -84,6 +88,11 @@ impl Context {
         self.keeps_all_mounts
             || self.kept_mounts.contains(name)
             || self.rules(name) == Rules::Level3
+    }
+
+    /// Whether the service with this Compose name keeps the ports and the networks of an earlier apply.
+    pub fn keeps_exposure(&self, name: &str) -> bool {
+        self.keeps_all_exposure || self.kept_exposure.contains(name)
     }
 
     /// The rules of the service with this Compose name.

@@ -13,7 +13,7 @@ use crate::projects::Keys;
 /// The part of a cluster that decides what the mounts of a project become.
 #[derive(Debug, Default)]
 pub struct Deployed {
-    /// The keys of the project's deployed services, by id. Those whose file has no mounts can be missing.
+    /// The keys of the project's deployed services, by id. Those whose file has nothing to keep can be missing.
     pub services: BTreeMap<String, Keys>,
     /// The full names of the named volumes.
     pub volumes: BTreeSet<String>,
@@ -32,7 +32,33 @@ pub fn volumes(keys: &Keys) -> Vec<&Value> {
     lists.filter_map(Value::as_array).flatten().collect()
 }
 
+/// `None` if a site variable stands for a value that is no string.
+fn service(keys: &Keys) -> Option<Service> {
+    let mut keys = keys.clone();
+    keys.remove("sites");
+    Service::deserialize(&keys).ok()
+}
+
+/// Whether an unchanged file can close a port or a network of this service: it has Traefik's labels, an internal network,
+/// or a network of another project.
+pub(crate) fn may_close(keys: &Keys) -> bool {
+    service(keys).is_none_or(|own| {
+        let (mut networks, mut labels) = (own.private_network.0.iter(), own.labels.keys());
+        networks.any(|it| it.0.internal || it.0.name.contains('/'))
+            || labels.any(|it| it.to_ascii_lowercase().starts_with("traefik."))
+    })
+}
+
 impl Deployed {
+    /// Whether a completed definition has the tasks, the ports and the labels of its deployed service.
+    pub(crate) fn has_same_exposure(&self, id: &str, new: &Keys) -> bool {
+        let old = self.services.get(id).and_then(service);
+        self.has_same_tasks(id, new)
+            && old.zip(service(new)).is_none_or(|(old, new)| {
+                old.all_ports().eq(new.all_ports()) && old.labels == new.labels
+            })
+    }
+
     pub(crate) fn storage(&self, project: &str) -> Storage {
         let mut storage = Storage {
             volumes: self.volumes.clone(),

@@ -5,12 +5,14 @@
 //! 3. The caller translates the project again, in [`ProjectPlan::context`].
 //! 4. [`ProjectPlan::complete_all`] adds what the images define.
 
+use std::collections::BTreeSet;
+
 use shoal_compose::{Context, Outline, Storage};
 use shoal_document::warning::{Code, Kind, Warning};
 use shoal_spec::read::MultiSite;
 use shoal_workload::Workload;
 
-use crate::mounts::{Deployed, volumes};
+use crate::mounts::{Deployed, may_close, volumes};
 use crate::projects::{Keys, ProjectPlan, ProjectRequest, completed, has_image};
 
 /// One translation of a Compose project.
@@ -39,7 +41,7 @@ impl ProjectRequest {
     /// native service.
     ///
     /// `translate` returns `None` if there is no project, or if it is invalid in that context. `fetch` gets the services
-    /// that have mounts, if there are any.
+    /// that have something to keep, if there are any.
     ///
     /// # Errors
     /// That of `translate` or `fetch`.
@@ -52,12 +54,15 @@ impl ProjectRequest {
         // Any master can read the mounts of the earlier release, and the plan does not depend on the difference.
         let mut context = Context {
             keeps_all_mounts: true,
+            keeps_all_exposure: true,
             ..Context::default()
         };
         let first = translate(&context)?
             .map_or_else(|| translate(&Context::earlier()), |it| Ok(Some(it)))?;
         let mut first = first.unwrap_or_default();
-        first.services.retain(|(_, keys)| !volumes(keys).is_empty());
+        first
+            .services
+            .retain(|(_, keys)| !volumes(keys).is_empty() || may_close(keys));
         let deployed = match first.services.is_empty() {
             true => Deployed::default(),
             false => fetch(&first.services)?,
@@ -136,6 +141,10 @@ impl ProjectPlan {
             storage,
             ..outline.keeping(&self.earlier, &self.local_volumes)
         };
+        if !request.docker_rules && !request.restart {
+            context.kept_exposure =
+                self.kept_exposure(&context, &outline, &deployed, &translate)?;
+        }
         if context.keeps_all_mounts || request.docker_rules || deployed.services.is_empty() {
             return Ok(context);
         }
@@ -182,6 +191,38 @@ impl ProjectPlan {
         Ok(context)
     }
 
+    /// The Compose names of the services that stay as they are deployed if no port or network of theirs is closed.
+    fn kept_exposure<E>(
+        &self,
+        context: &Context,
+        outline: &Outline,
+        deployed: &Deployed,
+        translate: &impl Fn(&Context) -> Result<Option<Translated>, E>,
+    ) -> Result<BTreeSet<String>, E> {
+        let mut kept = BTreeSet::<String>::new();
+        let is_kept = |(id, keys): &(String, Keys)| {
+            let additions = self.additions.get(id).map_or(&[][..], Vec::as_slice);
+            !self.moved.contains(id)
+                && completed(keys, additions).is_ok_and(|it| deployed.has_same_exposure(id, &it))
+        };
+        // A deployed service has either the current mounts or those of an earlier release.
+        for keeps_all_mounts in BTreeSet::from([context.keeps_all_mounts, true]) {
+            let mut all = deployed.services.iter();
+            if all.all(|(id, keys)| kept.contains(id) || !may_close(keys)) {
+                break;
+            }
+            let open = Context {
+                keeps_all_mounts,
+                keeps_all_exposure: true,
+                ..context.clone()
+            };
+            let services = translate(&open)?.unwrap_or_default().services;
+            kept.extend(services.into_iter().filter(is_kept).map(|it| it.0));
+        }
+        let names = outline.ids.iter().filter(|(_, id)| kept.contains(*id));
+        Ok(names.map(|(name, _)| name.clone()).collect())
+    }
+
     /// Completes each definition, and gives the jobs in `depends_on` the builds of their services.
     ///
     /// # Errors
@@ -208,6 +249,39 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn only_an_unchanged_service_keeps_its_exposure() {
+        let service = |image: &str, publish: Option<u16>| {
+            let mut keys = json!({ "image": image, "private_network": "other/back", "ports": { "a": { "container": 80 } } });
+            if let Some(number) = publish {
+                keys["ports"]["a"]["publish"] = json!(number);
+            }
+            ("/shop/web".to_owned(), keys.as_object().cloned().unwrap())
+        };
+        for (image, publish, restart, is_kept) in [
+            ("i", Some(8080), false, true),
+            ("i", Some(8080), true, false),
+            ("i", None, false, false),
+            ("earlier", Some(8080), false, false),
+        ] {
+            let mut described = Described::default();
+            described.outline.ids = [("web".to_owned(), "/shop/web".to_owned())].into();
+            described.deployed.services = [service(image, publish)].into();
+            let translate = |context: &Context| {
+                Ok::<_, ()>(Some(Translated {
+                    services: vec![service("i", context.keeps_exposure("web").then_some(8080))],
+                    ..Translated::default()
+                }))
+            };
+            let request = ProjectRequest {
+                restart,
+                ..ProjectRequest::default()
+            };
+            let context = ProjectPlan::default().context(&request, described, translate);
+            assert_eq!(context.unwrap().keeps_exposure("web"), is_kept);
+        }
+    }
 
     #[test]
     fn only_a_project_with_earlier_mounts_needs_more_translations() {

@@ -33,6 +33,7 @@ pub(super) fn read(
     // It refuses nothing that an unchanged service may keep.
     let lenient = Context {
         keeps_all_mounts: true,
+        keeps_all_exposure: true,
         ..Context::default()
     };
     let (mut objects, project) = read(&lenient, warnings)?;
