@@ -117,7 +117,7 @@ class Clients:
 
     def admitted(self, project: Project) -> list[str]:
         """The routes with a password that admit that of this project."""
-        guarded = [it for it in project.servers() if it.is_protected and it.guard == "password"]
+        guarded = [it for it in project.servers() if it.is_protected and it.guard in ("password", "labels")]
         headers = credentials(project.password)
         return [f"{it.key} at {own.name}" for it in guarded for own in self._entries(it) if self.visit(it, own, headers)]
 

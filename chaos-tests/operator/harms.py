@@ -116,7 +116,6 @@ CODES = {
     "loopback_split": [Kind.NEIGHBOUR],
     "route_unprotected": [Kind.EXPOSED],
     "protection_bypassed": [Kind.EXPOSED],
-    "labels_unenforced": [Kind.EXPOSED],
 }
 
 

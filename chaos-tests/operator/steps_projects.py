@@ -362,7 +362,12 @@ def change_secret(op: Operator) -> None:
 
 @weighted(3)
 def change_password(op: Operator) -> None:
-    project = op.project(lambda it: any(own.is_protected and own.guard == "password" for own in it.servers()))
+    def has_one_source(project: Project) -> bool:
+        """Labels beside a native route keep their password until an apply, whatever the project's secret says."""
+        guards = {it.guard for it in project.servers() if it.is_protected}
+        return "password" in guards and (project.has_labels or "labels" not in guards)
+
+    project = op.project(has_one_source)
     new = replace(project, password=next(it for it in USERS if it != project.password))
     if project.has_labels:
         op.apply(new)

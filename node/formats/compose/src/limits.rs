@@ -28,8 +28,6 @@ pub const INLINE_BYTES: u64 = 64 * 1024;
 pub const INLINE_ENTRIES: usize = 100;
 /// Errors, and warnings, that are reported. One more says that the rest are omitted.
 pub const DIAGNOSTICS: usize = 500;
-/// Protections that the warning about a service's Traefik labels names. It omits further middlewares.
-pub const NAMED_PROTECTIONS: usize = 4;
 /// Ports of one `expose` that are recorded. The native key takes no more.
 pub const EXPOSED_PORTS: usize = 64;
 /// The combinations of a host name and a path in one rule of Traefik.

@@ -89,7 +89,6 @@ pub fn translate(
     names::check(project, report)?;
     let local = local::survey(project, files, context, &mut result, report)?;
     let (is_stack, mut services) = (deploy::is_stack(project), BTreeMap::new());
-    let middlewares = traefik::unenforced::Middlewares::of(project);
     for (name, written) in project.root.entries("services") {
         let is_sidecar = names::main(project, name) != name;
         let mut service = Service {
@@ -113,13 +112,10 @@ pub fn translate(
         deploy::translate(&mut service);
         extension::apply(&mut service);
         mounts::mark_scratch(&mut service);
-        middlewares.check(&mut service);
         differences::of_service(name, service.rest, service.report);
         services.insert(name.as_str(), service.native);
     }
-    if let Some(cluster) = &context.traefik {
-        traefik::translate(project, cluster, &mut services, &mut result.secrets, report);
-    }
+    traefik::translate(project, context, &mut services, &mut result.secrets, report);
     differences::of_project(project, context, report);
     dependencies(project, &mut services, report);
     deploy::start_conditions(project, context, &mut services);

@@ -1,84 +1,91 @@
-//! Traefik's labels: the warnings about those that restrict access, and their translation.
+//! Traefik's labels: the protection of native routes, and the translation of routers.
 
-use shoal_document::warning::Code;
+use serde_json::{Value, json};
 
-use super::read;
+use super::{read, read_in};
 
-const PASSWORD: &str = "traefik.http.middlewares.staff.basicauth.users=ann:HASH";
+const PASSWORD: &str = "traefik.http.middlewares.staff.basicauth.users=ann:{SHA}HASH";
 
-/// The warnings about service `a`, whose only route has the options `http`.
-fn warnings(keys: &str, http: &str) -> String {
+/// The options of the only route of service `a`, for which the file has written `http`.
+fn options(keys: &str, http: &str) -> Value {
     let route = format!("web: {{container: 80, hostnames: [a.test], http: {{{http}}}}}");
     let outcome = read(&format!("x-shoal: {{ports: {{{route}}}}}\n  {keys}"), &[]);
     assert_eq!(outcome.errors, "");
-    let lines = outcome.warnings.lines();
-    Vec::from_iter(lines.filter(|it| it.contains("services.a."))).join("\n")
+    assert!(!outcome.warnings.contains("HASH"));
+    outcome.native["shop/a"]["ports"]["web"]["http"].clone()
 }
 
 #[test]
-fn each_protection_is_reported_until_the_route_has_it() {
-    let keys = ["basic_auth", "allow", "forward_auth"];
-    for (label, position) in [
-        (PASSWORD, 0),
+fn labels_protect_a_native_route_unless_it_has_its_own_key() {
+    let password = json!({ "basic_auth": "shop/traefik-staff", "keep_authorization": true });
+    let auth = json!({ "service": "shop/b", "port": "traefik-80", "path": "/", "headers": [] });
+    for (label, key, expected) in [
+        (PASSWORD, "forward_auth", password),
         (
-            "Traefik.HTTP.Middlewares.Staff.DigestAuth.usersFile=/HASH",
-            0,
-        ),
-        ("traefik.frontend.auth.basic=ann:HASH", 0),
-        ("traefik.admin.frontend.auth.basic.users=ann:HASH", 0),
-        (
-            "traefik.http.middlewares.lan.ipwhitelist.sourcerange=::1",
-            1,
+            "Traefik.HTTP.middlewares.lan.ipAllowList.sourceRange=::1",
+            "allow",
+            json!({ "allow": ["::1"] }),
         ),
         (
-            "traefik.http.middlewares.lan.ipAllowList.sourceRange=::1",
-            1,
+            "traefik.http.middlewares.sso.forwardauth.address=http://b",
+            "basic_auth",
+            json!({ "forward_auth": auth }),
         ),
-        ("traefik.frontend.whiteList.sourceRange=::1", 1),
-        ("traefik.frontend.whitelistSourceRange=::1", 1),
-        ("traefik.http.middlewares.sso.forwardauth.address=x", 2),
-        ("traefik.frontend.auth.forward.address=x", 2),
     ] {
-        let ((name, value), key) = (label.split_once('=').unwrap(), keys[position]);
-        for labels in [
-            format!("labels: ['{label}']"),
-            format!("deploy: {{labels: {{{name}: '{value}'}}}}"),
-        ] {
-            let found = warnings(&labels, &format!("{}: x", keys[(position + 1) % 3]));
-            let fix = format!("; set `{key}` in `x-shoal.ports.web.http`");
-            assert!(found.ends_with(&fix) && !found.contains("HASH"), "{found}");
-            assert_eq!(warnings(&labels, &format!("{key}: x")), "", "{labels}");
-        }
+        let keys = format!("labels: ['{label}', traefik.enable=false]\n b: {{image: i}}");
+        assert_eq!(options(&keys, ""), expected);
+        assert_eq!(options(&keys, &format!("{key}: x")), json!({ key: "x" }));
     }
-    assert!(!Code::LabelsUnenforced.fails_strict());
+}
+
+#[test]
+fn a_protection_that_cannot_be_translated_closes_a_native_route() {
+    for label in [
+        "traefik.http.middlewares.staff.digestauth.usersFile=/HASH",
+        "traefik.http.middlewares.staff.plugin.a.b=c",
+        "traefik.http.routers.a.middlewares=sso@file",
+        "traefik.http.routers.a.rule=ClientIP(`::1`)",
+        "traefik.frontend.auth.basic=ann:HASH",
+        "traefik.admin.frontend.auth.basic.users=ann:HASH",
+        "traefik.frontend.whiteList.sourceRange=::1",
+    ] {
+        let http = options(&format!("deploy: {{labels: ['{label}']}}"), "");
+        let (name, _) = label.split_once('=').unwrap();
+        assert!(http["closed"].as_str().unwrap().contains(name), "{http}");
+    }
 }
 
 #[test]
 fn references_are_followed_through_chains_and_other_services() {
-    let with = |used: &str, http| {
-        let shared = "traefik.http.middlewares.zip.compress=true, 'traefik.http.middlewares.all.chain.middlewares=zip,all,staff'";
+    let with = |used: &str| {
+        let shared = "traefik.http.middlewares.zip.compress=true, 'traefik.http.middlewares.all.chain.middlewares=zip,all,staff', 'traefik.http.middlewares.sso.forwardauth.address=http://b'";
         let own = format!("labels: ['traefik.http.routers.a.middlewares={used}']");
         let other = format!("b: {{image: i, labels: ['{PASSWORD}', {shared}]}}");
-        warnings(&format!("{own}\n {other}"), http)
+        options(&format!("{own}\n {other}"), "sticky: true")
     };
-    assert_eq!(with("zip", ""), "");
-    assert!(with("zip, all@docker", "allow: x").contains("labels for a password protect nothing"));
-    assert!(
-        with("zip@file", "").ends_with("`allow` or `forward_auth` in `x-shoal.ports.web.http`")
-    );
-    assert_eq!(with("sso@file", "forward_auth: x"), "");
-    let both = with("staff,sso@file", "");
-    assert_eq!(both.lines().count(), 1);
-    assert!(both.contains("a password and the middleware `sso@file`"));
+    assert_eq!(with("zip"), json!({ "sticky": true }));
+    assert_eq!(with("zip, all@docker")["basic_auth"], "shop/traefik-staff");
+    assert!(with("staff,sso")["closed"].is_string());
+    assert!(with("staff,sso@file")["closed"].is_string());
 }
 
 #[test]
-fn a_service_without_routes_or_with_an_open_one_is_warned() {
-    let ports = "x-shoal: {ports: {a: {hostnames: [a.test], http: {basic_auth: x}}, b: {hostnames: [b.test]}}}";
-    for (keys, port) in [("", "http"), (ports, "b")] {
-        let found = read(&format!("labels: ['{PASSWORD}']\n  {keys}"), &[]).warnings;
-        let fix = format!("set `basic_auth` in `x-shoal.ports.{port}.http`");
-        assert!(found.contains(&fix), "{found}");
+fn only_an_unchanged_service_with_a_port_on_its_host_stays_open() {
+    let route = "x-shoal: {ports: {web: {container: 80, hostnames: [a.test]}}}";
+    for (ports, is_kept, is_open) in [
+        ("'81:80'", true, true),
+        ("'81:80'", false, false),
+        ("", true, false),
+    ] {
+        let context = crate::Context {
+            keeps_all_exposure: is_kept,
+            ..crate::Context::default()
+        };
+        let keys = format!("labels: ['{PASSWORD}']\n  ports: [{ports}]\n  {route}");
+        let outcome = read_in(&context, &keys, &[]);
+        let http = &outcome.native["shop/a"]["ports"]["web"]["http"];
+        assert_eq!(http["basic_auth"].is_null(), is_open);
+        assert_eq!(outcome.warnings.contains("protects nothing"), is_open);
     }
 }
 
@@ -94,11 +101,8 @@ fn translated(labels: &[&str], others: &str) -> super::Outcome {
         ..crate::Context::default()
     };
     let labels = Vec::from_iter(labels.iter().map(|it| format!("traefik.http.{it}")));
-    let keys = format!(
-        "deploy: {{labels: {}}}\n{others}",
-        serde_json::json!(labels)
-    );
-    super::read_in(&context, &keys, &[])
+    let keys = format!("deploy: {{labels: {}}}\n{others}", json!(labels));
+    read_in(&context, &keys, &[])
 }
 
 const ROOT: &str = "routers.web.rule=Host(`a.test`)";
@@ -141,10 +145,7 @@ fn routers_become_ports_and_hashes_become_secrets() {
         &outcome.native["shop/b"]["ports"],
         "traefik-4180: {container: 4180}",
     );
-    assert_eq!(
-        admin["hostnames"],
-        serde_json::json!(["a.test/$", "a.test/admin*"])
-    );
+    assert_eq!(admin["hostnames"], json!(["a.test/$", "a.test/admin*"]));
     super::assert_has(
         &admin["http"],
         "basic_auth: shop/traefik-staff, after_auth: [{strip_prefixes: [/admin]}]",

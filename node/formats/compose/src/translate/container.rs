@@ -108,7 +108,7 @@ fn metadata(service: &mut Service<'_>) {
             }
             let is_routed = service.extension.has("ports") || service.context.traefik.is_some();
             if to == "labels" && name.starts_with("traefik.") && !is_routed {
-                service.warn(&value, from, "the ingress does not read Traefik's labels; an admin can run `shoal ingress enable --traefik-labels`, or set `container` and `hostnames` in `x-shoal.ports.http`");
+                service.warn(&value, from, "Traefik's labels create no routes; an admin can run `shoal ingress enable --traefik-labels`, or set `container` and `hostnames` in `x-shoal.ports.http`");
             }
             service.native.make(to).map().insert(name, value);
         }

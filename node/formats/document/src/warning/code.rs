@@ -148,8 +148,6 @@ codes! {
         RouteUnprotected,
         /// A protected port has another way in.
         ProtectionBypassed,
-        /// Labels of another proxy describe a protection that the ingress does not apply.
-        LabelsUnenforced,
         /// A service on internal networks publishes a port.
         InternalPortPublished,
         /// A service can reach the outside from a network that others declare internal.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use shoal_document::Node;
+use shoal_document::warning::Code;
 
 use crate::limits::{TRAEFIK_LABEL_BYTES, TRAEFIK_LABELS};
 use crate::load::Project;
@@ -56,6 +57,10 @@ impl<'a> Label<'a> {
         report.warn(self.value.position, &self.key(), why);
     }
 
+    pub fn warn_as(self, code: Code, report: &mut Report, why: &str) {
+        report.warn_as(code, self.value.position, &self.key(), why);
+    }
+
     pub fn refuse(self, report: &mut Report, why: &str) {
         report.error(self.value.position, &self.key(), why);
     }
@@ -102,20 +107,26 @@ fn of_service<'a>(owner: &'a str, service: &'a Node) -> impl Iterator<Item = Lab
     })
 }
 
+/// The labels of all services. A project that has too many is refused.
+pub(super) fn all<'a>(project: &'a Project, report: &mut Report) -> Vec<Label<'a>> {
+    let services = project.root.entries("services");
+    let all = Vec::from_iter(services.flat_map(|(name, it)| of_service(name, it)));
+    if let Some(label) = all
+        .get(TRAEFIK_LABELS)
+        .or(all.iter().find(|it| it.text().len() > TRAEFIK_LABEL_BYTES))
+    {
+        let why = format!(
+            "a project has at most {TRAEFIK_LABELS} labels of Traefik, of {TRAEFIK_LABEL_BYTES} bytes each"
+        );
+        label.refuse(report, &why);
+        return Vec::new();
+    }
+    all
+}
+
 impl<'a> Labels<'a> {
     pub fn of(project: &'a Project, report: &mut Report) -> Labels<'a> {
-        let services = project.root.entries("services");
-        let all = Vec::from_iter(services.flat_map(|(name, it)| of_service(name, it)));
-        if let Some(label) = all
-            .get(TRAEFIK_LABELS)
-            .or(all.iter().find(|it| it.text().len() > TRAEFIK_LABEL_BYTES))
-        {
-            let why = format!(
-                "a project has at most {TRAEFIK_LABELS} labels of Traefik, of {TRAEFIK_LABEL_BYTES} bytes each"
-            );
-            label.refuse(report, &why);
-            return Labels::default();
-        }
+        let all = all(project, report);
         let switches = all
             .iter()
             .filter(|it| it.name.eq_ignore_ascii_case("traefik.enable"));

@@ -3,12 +3,12 @@
 //! Each router becomes a port. If a router cannot be translated exactly, all its host names are closed. If it can match
 //! other host names than those that it lists, the project is refused.
 
+mod guards;
 mod labels;
 mod middleware;
 mod ports;
 mod router;
 mod rule;
-pub(super) mod unenforced;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use self::middleware::Middleware;
 use self::ports::Ports;
 use self::router::{Action, Scope};
 use self::rule::Paths;
-use crate::context::TraefikContext;
+use crate::context::{Context, TraefikContext};
 use crate::limits::PROJECT_TERMS;
 use crate::load::Project;
 use crate::report::Report;
@@ -39,8 +39,26 @@ struct Router<'a> {
     action: Result<Action<'a>, String>,
 }
 
-/// Adds the routes to the translated `services`, and moves password hashes from their labels to `secrets`.
+/// Protects the routes of the translated `services`. If the cluster has the setting, it also adds those of the routers.
 pub(super) fn translate(
+    project: &Project,
+    context: &Context,
+    services: &mut BTreeMap<&str, Node>,
+    secrets: &mut BTreeMap<String, Vec<u8>>,
+    report: &mut Report,
+) {
+    let written = guards::routes(services);
+    if let Some(cluster) = &context.traefik {
+        add_routes(project, cluster, services, secrets, report);
+    }
+    if !written.is_empty() {
+        let mut ports = Ports { project, services };
+        guards::protect(&written, context, &mut ports, secrets, report);
+    }
+}
+
+/// Adds the routes, and moves password hashes from the labels to `secrets`.
+fn add_routes(
     project: &Project,
     cluster: &TraefikContext,
     services: &mut BTreeMap<&str, Node>,
@@ -124,7 +142,7 @@ fn add_port(
     }
 }
 
-/// The host names in `x-shoal.ports`, for which labels are ignored.
+/// The host names in `x-shoal.ports`, for which routers add no routes.
 fn native_hosts(services: &BTreeMap<&str, Node>) -> BTreeSet<String> {
     let ports = services.values().flat_map(|it| it.entries("ports"));
     let entries = ports.flat_map(|it| it.1.list("hostnames"));
