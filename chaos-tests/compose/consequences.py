@@ -20,6 +20,7 @@ from witnesses import ADMIN, DATA, INSTANCES, JOB, SIDE_NAME, SIDE_PORT, SITE, U
 
 APPLY = "apply shop.yaml job.toml"
 SHOP = {it for it in INSTANCES if it.startswith("/shop/")}
+BYPASS = "protection_bypassed:/shop/proxy"
 HOST_PORT = {"ports": [{"target": 8000, "published": SIDE_PORT, "mode": "host"}]}
 # Longer than the masters or a site wait before they replace an instance, so that a late replacement is seen.
 OUTAGE_SECONDS = 100
@@ -220,10 +221,10 @@ def apply(trial: Trial) -> None:
     trial.restore()
     trial.application.write(proxy={"ports": ["8088:8000"]})
     trial.refused(APPLY, 2)
-    trial.edit("protection_bypassed", targets={"/shop/proxy"}, proxy=HOST_PORT)
+    trial.edit("protection_bypassed", targets={"/shop/proxy"}, accept=BYPASS, proxy=HOST_PORT)
     trial.edit(targets={"/shop/proxy"})
     side = {"container": 8000, "hostnames": [SIDE_NAME]}
-    trial.edit("protection_bypassed", targets={"/shop/proxy"}, proxy={"x-shoal": {"ports": {"admin": ADMIN, "side": side}}})
+    trial.edit("protection_bypassed", targets={"/shop/proxy"}, accept=BYPASS, proxy={"x-shoal": {"ports": {"admin": ADMIN, "side": side}}})
     trial.restore()
     trial.edit("cut_off_by_site", targets={"/shop/cache"}, accept="cut_off_by_site:/shop/cache", cache={"x-shoal": {"site": SITE}})
     trial.edit(targets={"/shop/cache"})
@@ -256,9 +257,10 @@ def rollback(trial: Trial) -> None:
     trial.edit(targets={"/shop/cache"}, cache={"environment": {"RELEASE": "2"}, "x-shoal": route})
     trial.change("rollback shop/cache", "route_removed", targets={"/shop/cache"})
     trial.application.write(proxy=HOST_PORT)
-    trial.cluster.shoal(*APPLY.split(), "--wait")
+    trial.cluster.shoal(*APPLY.split(), "--wait", "--accept", BYPASS)
     trial.restore()
-    trial.change("rollback shop", "protection_bypassed", targets={"/shop/proxy"})
+    trial.refused("rollback shop")
+    trial.change(f"rollback shop --accept {BYPASS}", "protection_bypassed", targets={"/shop/proxy"})
     trial.restore()
 
 

@@ -175,7 +175,9 @@ def run_round(cluster: Cluster, seed: int, counts: Counter[str]) -> None:
     services = {name: {"image": echo.IMAGE, "command": [name], "labels": labels[name]} for name in CONTAINERS}
     project = {"name": "shop", "services": services, "x-shoal": {"update": {"watch": "1s"}}}
     (cluster.directory / "compose.yaml").write_text(json.dumps(project).replace("$", "$$"))
-    cluster.shoal("apply", "--wait", cluster.directory / "compose.yaml")
+    # The generated routers lead to the same containers, with and without protection.
+    consents = [f"--accept=protection_bypassed:/shop/{it}" for it in CONTAINERS]
+    cluster.shoal("apply", "--wait", *consents, cluster.directory / "compose.yaml")
     until("all hosts have certificates", lambda: all(it["state"] == "valid" for it in cluster.get("ingress")["certificates"]))
     problems = [it["message"] for it in cluster.get("status")["problems"] if it["condition"] == "route_closed"]
     with traefik(cluster.directory, labels):

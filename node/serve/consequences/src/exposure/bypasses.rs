@@ -141,12 +141,26 @@ fn describe(own: &Definition<'_>, Bypass { protected, way }: &Bypass) -> Warning
         .with_remedy(remedy)
 }
 
+/// Refuses each new way that a key of the file opens.
 pub(super) fn added(old: Option<&Definition<'_>>, new: &Definition<'_>) -> Vec<Warning> {
-    let old = old.map(bypasses).unwrap_or_default();
-    bypasses(new)
-        .difference(&old)
-        .map(|it| describe(new, it))
-        .collect()
+    let had_port = |key: &String| {
+        let service = old.and_then(|it| it.native());
+        service.is_some_and(|own| own.all_ports().any(|it| it.0 == key))
+    };
+    let weigh = |bypass: &Bypass| {
+        let is_opened = match &bypass.way {
+            Way::SharedNetwork => false,
+            Way::HostPort(_) | Way::Route(_) => true,
+            // A change in another project can close the route of an unchanged file.
+            Way::BesideClosed(key) => !had_port(key),
+        };
+        match is_opened {
+            true => describe(new, bypass).unless_accepted(new.id()),
+            false => describe(new, bypass),
+        }
+    };
+    let before = old.map(bypasses).unwrap_or_default();
+    bypasses(new).difference(&before).map(weigh).collect()
 }
 
 /// Only a host port that the service does not need is a lasting problem. A firewall can close the ports of a shared network,

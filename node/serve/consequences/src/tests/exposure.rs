@@ -10,8 +10,9 @@ fn web(ports: &str) -> String {
 }
 
 #[test]
-fn a_second_way_into_a_protected_socket_is_reported_once() {
+fn a_second_way_into_a_protected_socket_is_refused_once() {
     let (mut cluster, bypassed) = (Cluster::new(&["a"]), ["Warning ProtectionBypassed /web"]);
+    let refused = ["Refusal ProtectionBypassed /web"];
     assert!(cluster.plan(&web("")).is_empty());
     assert_eq!(
         cluster.plan(
@@ -37,10 +38,13 @@ fn a_second_way_into_a_protected_socket_is_reported_once() {
         cluster.plan(&web(
             "ports.open = { container = 80, hostnames = ['b.test'] }"
         )),
-        bypassed
+        refused
     );
     let direct = web("ports.other = { container = 80, host = 0 }");
-    assert_eq!(cluster.plan(&direct), bypassed);
+    assert_eq!(cluster.plan(&direct), refused);
+    let mut accepted = file(&direct);
+    accepted.consents = crate::Consents::named(["protection_bypassed:/web".to_owned()]);
+    assert_eq!(cluster.of(&accepted), bypassed);
     assert!(
         cluster.findings(&file(&direct))[0]
             .message
@@ -60,7 +64,7 @@ fn a_published_port_beside_a_closed_route_is_a_bypass() {
         let found = cluster.plan(&text);
         found
             .iter()
-            .any(|it| it == "Warning ProtectionBypassed /web")
+            .any(|it| it == "Refusal ProtectionBypassed /web")
     };
     assert!(is_bypassed(
         "ports.other = { container = 80, publish = 8080 }"
