@@ -30,6 +30,8 @@ pub struct Context {
     pub kept_exposure: BTreeSet<String>,
     /// Whether those of all services stay so.
     pub keeps_all_exposure: bool,
+    /// The full names of the networks that a deployed service has as internal.
+    pub internal_networks: BTreeSet<String>,
     /// Where the project's data is today.
     pub storage: Storage,
     /// The native names of the volumes whose NFS options are ignored.
@@ -93,6 +95,15 @@ impl Context {
     /// Whether the service with this Compose name keeps the ports and the networks of an earlier apply.
     pub fn keeps_exposure(&self, name: &str) -> bool {
         self.keeps_all_exposure || self.kept_exposure.contains(name)
+    }
+
+    /// Whether the service with this Compose name inherits `internal` for a network. The name of one that belongs to its
+    /// own project has no slash.
+    pub(crate) fn joins_internal(&self, name: &str, network: &str) -> bool {
+        let full = format!("/{}", network.trim_start_matches('/'));
+        network.contains('/')
+            && self.internal_networks.contains(&full)
+            && !self.keeps_exposure(name)
     }
 
     /// The rules of the service with this Compose name.

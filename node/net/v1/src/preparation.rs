@@ -137,6 +137,7 @@ impl ProjectPlan {
             stores_expose: self.stores_expose,
             stores_whole_batch: self.stores_whole_batch,
             traefik: self.traefik.clone(),
+            internal_networks: self.internal_networks.clone(),
             keeps_all_mounts: !self.stores_seeds,
             storage,
             ..outline.keeping(&self.earlier, &self.local_volumes)

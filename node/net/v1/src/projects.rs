@@ -58,6 +58,9 @@ pub struct ProjectPlan {
     /// Whether the cluster can store the keys `volumes.subpath` and `volumes.on_write`.
     #[serde(default)]
     pub stores_seeds: bool,
+    /// The full names of the networks within the caller's prefix that a deployed service has as internal.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub internal_networks: std::collections::BTreeSet<String>,
     /// Present if the cluster translates Traefik's labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traefik: Option<shoal_compose::TraefikContext>,

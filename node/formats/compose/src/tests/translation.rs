@@ -280,14 +280,28 @@ fn a_post_start_hook_is_not_reported_as_ignored() {
 }
 
 #[test]
-fn a_port_that_docker_would_not_publish_is_reported() {
-    let warnings = |keys: &str| {
-        let keys = format!("ports: ['1:2']\n  {keys}\nnetworks: {{n: {{internal: true}}}}");
-        read(&keys, &[]).warnings
+fn a_service_on_internal_networks_publishes_nothing() {
+    let mut context = crate::Context {
+        internal_networks: ["/other/back".to_owned()].into(),
+        ..crate::Context::default()
     };
-    assert!(warnings("networks: [n]").contains("published although"));
-    assert_eq!(warnings("networks: [n, default]"), "");
-    assert_eq!(warnings("networks: [n]\n  deploy: {mode: replicated}"), "");
+    let publishes = |context: &crate::Context, keys: &str| {
+        let networks = "networks: {n: {internal: true}, other_back: {external: true}}";
+        let keys = format!("ports: ['1:2']\n  {keys}\n{networks}");
+        let native = super::read_in(context, &keys, &[]).native;
+        let port = &native["shop/a"]["ports"]["tcp-1"];
+        assert_eq!(port["container"], 2);
+        port["publish"] == 1
+    };
+    assert!(!publishes(&context, "networks: [n]"));
+    assert!(!publishes(&context, "networks: [other_back]"));
+    assert!(publishes(&context, "networks: [n, default]"));
+    assert!(publishes(
+        &context,
+        "networks: [n]\n  deploy: {mode: replicated}"
+    ));
+    context.kept_exposure.insert("a".to_owned());
+    assert!(publishes(&context, "networks: [n, other_back]"));
 }
 
 #[test]

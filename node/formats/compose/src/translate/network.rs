@@ -30,7 +30,8 @@ pub(super) fn translate(service: &mut Service<'_>) {
             other if other.contains(':') => service.refuse(&mode, "network_mode", "can share only the network of an enabled service of this project; write `service:NAME`"),
             other => {
                 let name = names::resource(service.project, &placed(json!({ "name": other }), mode.position));
-                service.native.push("private_network", placed(json!({ "name": name, "aliases": aliases(service), "numbered_aliases": container_names(service) }), mode.position));
+                let internal = service.context.joins_internal(service.name, &name).then_some(true);
+                service.native.push("private_network", placed(json!({ "name": name, "internal": internal, "aliases": aliases(service), "numbered_aliases": container_names(service) }), mode.position));
             }
         }
     }
@@ -50,11 +51,14 @@ pub(super) fn translate(service: &mut Service<'_>) {
                 .chain(shared.iter().copied())
                 .filter(|it| !it.is_empty()),
         );
+        let name = names::resource(service.project, network);
+        let is_internal =
+            network.is("internal") || service.context.joins_internal(service.name, &name);
         let native = json!({
-            "name": names::resource(service.project, network),
+            "name": name,
             "aliases": (!aliases.is_empty()).then_some(aliases),
             "numbered_aliases": numbered,
-            "internal": network.is("internal").then_some(true),
+            "internal": is_internal.then_some(true),
         });
         let native = service.report.copy(&placed(native, attachment.position));
         let Some(native) = native else { return };
@@ -120,6 +124,30 @@ fn container_names(service: &Service<'_>) -> Option<Vec<String>> {
     (service.rules == Rules::Docker && !all.is_empty()).then_some(all)
 }
 
+/// Whether an entry of `ports` opens nothing, because all networks of the service are internal. It warns of such an entry.
+fn is_withheld(service: &mut Service<'_>, item: &Node) -> bool {
+    let networks = service.native.list("private_network");
+    let is_internal = !networks.is_empty() && networks.iter().all(|it| it.is("internal"));
+    let is_replaced = service.extension.has("network") || service.extension.has("private_network");
+    // Swarm's routing mesh also publishes the ports of internal networks.
+    if !is_internal || is_replaced || service.is_stack && item.str("mode") != "host" {
+        return false;
+    }
+    let is_kept = service.context.keeps_exposure(service.name);
+    let (code, what) = match is_kept {
+        true => (
+            Code::InternalPortPublished,
+            "published only until the next update",
+        ),
+        false => (Code::PortNotPublished, "not published"),
+    };
+    let why = format!(
+        "{what}, because all networks of the service are internal; to publish it, add a network that is not"
+    );
+    service.warn_as(code, item, "ports", &why);
+    !is_kept
+}
+
 fn port(service: &mut Service<'_>, rest: &mut Node) {
     let item = rest.clone();
     rest.map().retain(|key, _| key.starts_with("x-"));
@@ -156,18 +184,15 @@ fn port(service: &mut Service<'_>, rest: &mut Node) {
             ),
         );
     }
-    let networks = service.native.list("private_network");
-    let is_internal = !networks.is_empty() && networks.iter().all(|it| it.is("internal"));
-    // No warning for Swarm's routing mesh, which also publishes ports of internal networks.
-    if is_internal && (!service.is_stack || item.str("mode") == "host") {
-        service.warn_as(Code::InternalPortPublished, &item, "ports", "published although all networks of the service are internal, unlike in Docker; remove `ports` to keep the service private");
-    }
     let mut native = json!({ "container": target, "protocol": (protocol == "udp").then_some(protocol), "publish_address": address });
     let mut name = format!("{protocol}-{number}");
     match (fixed, address) {
         (None, None) => (native["host"], name) = (json!(0), format!("{name}-any")),
         (Some(_), None) if item.str("mode") == "host" => native["host"] = number.clone(),
         _ => native["publish"] = number.clone(),
+    }
+    if is_withheld(service, &item) {
+        native = json!({ "container": target, "protocol": native["protocol"] });
     }
     if item.has("app_protocol") {
         native["labels"] = json!({ "app_protocol": item.str("app_protocol") });

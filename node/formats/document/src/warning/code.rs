@@ -138,7 +138,7 @@ codes! {
         RouteUnavailable,
         /// A host name lacks its certificate.
         CertificateMissing,
-        /// An agent cannot publish a port.
+        /// An agent cannot publish a port, or all networks of its service are internal.
         PortNotPublished,
     }
     Exposure {
@@ -148,7 +148,7 @@ codes! {
         RouteUnprotected,
         /// A protected port has another way in.
         ProtectionBypassed,
-        /// A service on internal networks publishes a port.
+        /// A service on internal networks publishes a port until its next update.
         InternalPortPublished,
         /// A service can reach the outside from a network that others declare internal.
         NetworkNotInternal,

@@ -128,9 +128,8 @@ fn opened(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Vec<Warni
         .collect()
 }
 
-/// Reports a workload that can connect to the outside through networks that other projects declare
-/// `internal`. In Docker, `internal` is a property of the network. In Shoal, each member declares
-/// it.
+/// Refuses a service that can connect to the outside through networks that other projects declare `internal`. A Compose
+/// file inherits the key, and a native one must repeat it.
 fn not_internal(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Option<Warning> {
     let open = Vec::from_iter(
         new.networks()
@@ -146,7 +145,7 @@ fn not_internal(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Opt
     {
         return None;
     }
-    let project = new.native()?.project?;
+    let project = new.native()?.project;
     let is_internal = |name: &&std::sync::Arc<str>| {
         world
             .linked(&Link::Network((*name).clone()))
@@ -156,7 +155,7 @@ fn not_internal(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Opt
                     .networks()
                     .iter()
                     .any(|it| it.internal && it.name == **name)
-                    && other.native().and_then(|it| it.project).as_ref() != Some(&project)
+                    && other.native().and_then(|it| it.project) != project
             })
     };
     open.iter().all(is_internal).then(|| {
@@ -166,5 +165,6 @@ fn not_internal(world: &World<'_>, edit: &Edit<'_>, new: &Definition<'_>) -> Opt
         );
         id.tag(Warning::new(Code::NetworkNotInternal, message))
             .with_remedy("add `internal: true` to the network in this file too")
+            .unless_accepted(id)
     })
 }

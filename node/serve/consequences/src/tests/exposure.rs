@@ -102,7 +102,7 @@ fn a_protected_path_can_fall_to_another_service_or_to_a_trusted_proxy() {
 }
 
 #[test]
-fn joining_only_the_internal_networks_of_another_project_is_reported() {
+fn joining_only_the_internal_networks_of_another_project_is_refused() {
     let member = |project: &str, networks: &str| {
         format!(
             "[service.'{project}/web']\ncommand = 'x'\nproject = '{project}'\nprivate_network = {networks}"
@@ -112,7 +112,7 @@ fn joining_only_the_internal_networks_of_another_project_is_reported() {
     cluster.apply(&member("a", internal));
     assert_eq!(
         cluster.plan(&member("b", "'a/back'")),
-        ["Warning NetworkNotInternal /b/web"]
+        ["Refusal NetworkNotInternal /b/web"]
     );
     for (project, networks) in [
         ("b", "['a/back', 'default']"),

@@ -19,11 +19,12 @@ mod subject;
 mod tests;
 mod traefik;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use http::StatusCode;
 use shoal_api::Feature;
-use shoal_auth::authorize::Caller;
+use shoal_auth::authorize::{Caller, Sight};
 use shoal_http::reply;
 use shoal_master::State;
 use shoal_master_shell::drive::mailbox::Mailbox;
@@ -152,6 +153,7 @@ pub fn plan(
     }
     digests::check(&mut plan);
     digests::separate_architectures(&mut plan);
+    plan.internal_networks = internal_networks(state, &sight);
     plan.traefik = traefik::context(state, &sight, request, &inspections);
     let current = subjects.iter().zip(&rules);
     let current = current.filter(|(it, rules)| is_current(it, rules));
@@ -207,6 +209,18 @@ fn plan_for_old_agent(subject: &Subject<'_>, found: &inspect::Answers, plan: &mu
             plan.add(Warning::refusal(code, why).about_service(subject.id));
         }
     }
+}
+
+/// The networks that a service has as internal, without their sites.
+fn internal_networks(state: &State, sight: &Sight) -> BTreeSet<String> {
+    let services = state.services.services();
+    let joined = services.filter_map(|(_, row)| row.spec.private_networks());
+    let internal = joined.flat_map(|it| &it.networks).filter(|it| it.internal);
+    let names = internal.filter_map(|it| it.name.split('@').next());
+    names
+        .filter(|it| sight.covers(it))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// A plan that only says which keys the cluster can store.
