@@ -12,7 +12,13 @@ pub(crate) fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> 
         return Ok(Arc::default());
     }
     let given = &config.isolation;
-    let isolation = Isolation::of(given.isolators.as_deref()).map(|isolation| {
+    let listed = given.isolators.as_deref().unwrap_or_default();
+    let named = Vec::from_iter(listed.iter().map(|it| it.isolator));
+    let isolation = match listed.is_empty() || listed.iter().any(|it| it.is_added) {
+        true => Isolation::adding(&named),
+        false => Isolation::of(Some(&named)),
+    };
+    let isolation = isolation.map(|isolation| {
         let isolation = match given.ignores_users {
             true => isolation.ignoring_users(),
             false => isolation,

@@ -105,12 +105,18 @@ fn capabilities(settings: &Settings) -> Option<Found> {
             format!("effective_capabilities '{own}' are not among bounding_capabilities '{most}'"),
             "add them to bounding_capabilities, or remove them from effective_capabilities",
         ),
-        (own, _) if !isolators.contains(&Isolator::Capabilities) => (
-            own.map_or("bounding_capabilities", |_| "effective_capabilities"),
-            "task capabilities are set, but isolation does not include linux/capabilities"
-                .to_owned(),
-            "add linux/capabilities to isolation",
-        ),
+        (own, _)
+            if isolators
+                .iter()
+                .all(|it| it.isolator != Isolator::Capabilities) =>
+        {
+            (
+                own.map_or("bounding_capabilities", |_| "effective_capabilities"),
+                "task capabilities are set, but isolation does not include linux/capabilities"
+                    .to_owned(),
+                "add linux/capabilities to isolation",
+            )
+        }
         (_, _) => return None,
     };
     Some((key, error, hint.to_owned()))

@@ -3,28 +3,32 @@
 use std::path::PathBuf;
 
 use shoal_agent_shell::settings::isolation::{
-    HostPath, Isolator, SandboxAccess, SysctlPattern, UserName,
+    HostPath, Isolator, Listed, SandboxAccess, SysctlPattern, UserName,
 };
 use shoal_api::isolation::CapabilitySet;
 
 use crate::key::{Setting, Shape};
 
-impl Setting for Vec<Isolator> {
+impl Setting for Vec<Listed> {
     const SHAPE: Shape = Shape::List;
     const RANGE: &'static str = "some of `cgroups/cpu`, `cgroups/cfs`, `cgroups/mem`, \
                                  `cgroups/pids=N`, `cgroups/cpuset`, `cgroups/blkio`, \
                                  `cgroups/blkio/weight`, `linux/nnp`, `linux/capabilities`, \
                                  `linux/seccomp`, `linux/landlock`, `namespaces`, `namespaces/user=FIRST`, \
                                  `network/none`, `network/ports` and `filesystem/linux`, or `posix` for \
-                                 plain processes";
+                                 plain processes; with a `+` before each name, the list adds to the defaults";
     const PLACEHOLDER: &'static str = "ISOLATOR";
 
     fn read(texts: &[String]) -> Result<Self, String> {
-        let found: Vec<Isolator> = texts
+        let found: Vec<Listed> = texts
             .iter()
-            .map(|text| Isolator::parse(text))
+            .map(|text| Listed::parse(text))
             .collect::<Result<_, _>>()?;
-        let plain = |isolator: &Isolator| *isolator == Isolator::Posix;
+        if found.iter().any(|it| it.is_added) && !found.iter().all(|it| it.is_added) {
+            let why = "put `+` before every isolator to add to the defaults, or before none to replace them";
+            return Err(why.to_owned());
+        }
+        let plain = |it: &Listed| it.isolator == Isolator::Posix;
         if found.iter().any(plain) && !found.iter().all(plain) {
             return Err("`posix` cannot be combined with other isolators".to_owned());
         }
@@ -32,7 +36,7 @@ impl Setting for Vec<Isolator> {
     }
 
     fn texts(&self) -> Vec<String> {
-        self.iter().map(Isolator::to_string).collect()
+        self.iter().map(Listed::to_string).collect()
     }
 }
 
@@ -181,7 +185,7 @@ mod tests {
         assert!(read(&["none", "CHOWN"]).is_err() && read(&["ROOT"]).is_err());
     }
 
-    fn read(texts: &[&str]) -> Result<Vec<Isolator>, String> {
+    fn read(texts: &[&str]) -> Result<Vec<Listed>, String> {
         let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
         Setting::read(&texts)
     }
@@ -207,11 +211,11 @@ mod tests {
             "filesystem/linux",
         ];
         assert_eq!(read(&all).unwrap().texts(), all);
-        assert_eq!(read(&["docker/runtime"]), Ok(vec![Isolator::Images]));
+        assert_eq!(read(&["docker/runtime"]), read(&["filesystem/linux"]));
         assert_eq!(read(&["posix/cpu", "posix/mem"]), read(&["posix", "posix"]));
         assert_eq!(
-            read(&["cgroups/pids"]),
-            Ok(vec![Isolator::Pids(shoal_agent_shell::limits::TASK_PIDS)])
+            read(&["cgroups/pids"]).unwrap()[0].isolator,
+            Isolator::Pids(shoal_agent_shell::limits::TASK_PIDS)
         );
         for bad in [
             "",
@@ -224,5 +228,8 @@ mod tests {
             assert!(read(&[bad]).is_err(), "{bad}");
         }
         assert!(read(&["posix", "cgroups/mem"]).is_err());
+        let added = ["+namespaces", "+cgroups/pids=7"];
+        assert_eq!(read(&added).unwrap().texts(), added);
+        assert!(read(&["+namespaces", "cgroups/mem"]).is_err() && read(&["+posix"]).is_err());
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use shoal_agent_shell::settings::isolation::Isolator;
+use shoal_agent_shell::settings::isolation::Listed;
 use shoal_cli::flags::quorum_size;
 use shoal_config::key::ServerUrl;
 use shoal_config::resources::ConfiguredResources;
@@ -51,8 +51,8 @@ pub struct DevFlags {
     #[arg(long, value_parser = ConfiguredResources::parse_pairs)]
     pub resources: Option<ConfiguredResources>,
     /// The isolators of the agents, as for `shoal node`.
-    #[arg(long, value_name = "ISOLATOR", value_delimiter = ',', value_parser = Isolator::parse)]
-    pub isolation: Vec<Isolator>,
+    #[arg(long, value_name = "ISOLATOR", value_delimiter = ',', value_parser = Listed::parse)]
+    pub isolation: Vec<Listed>,
     /// Whether tasks run as the user that they name, as for `shoal node`.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
     pub switch_user: bool,

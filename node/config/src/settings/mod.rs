@@ -12,7 +12,7 @@ use layers::Layers;
 use shoal_agent_shell::settings::docker::{DockerClient, DockerSocket};
 use shoal_agent_shell::settings::gpus::Gpu;
 use shoal_agent_shell::settings::isolation::{
-    HostPath, Isolator, SandboxAccess, SysctlPattern, UserName,
+    HostPath, Listed, SandboxAccess, SysctlPattern, UserName,
 };
 use shoal_agent_shell::settings::network::{Folders, NetworkName, Subnet, TunnelPort};
 use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, Span};
@@ -195,7 +195,7 @@ settings! {
         "the program that adds and deletes the TXT records of ACME challenges; must be the same on every master";
     resources: Option<ConfiguredResources>, Unset("detected"), Restart,
         "the resources that the agent offers; it detects each of `cpus`, `mem`, `disk` and `ports` that is not named, and `disk:0` or `ports:0` offers none";
-    isolation: Option<Vec<Isolator>>, Unset("`cgroups/cpu`, `cgroups/mem`, `cgroups/pids`, `linux/nnp` and `filesystem/linux`, where the machine supports them"), Restart,
+    isolation: Option<Vec<Listed>>, Unset("`cgroups/cpu`, `cgroups/mem`, `cgroups/pids`, `linux/nnp` and `filesystem/linux`, where the machine supports them"), Restart,
         "the isolators that confine the agent's tasks; the agent does not start if one that is listed is unavailable";
     effective_capabilities: Option<CapabilitySet>, Unset("those of the task's user"), Restart,
         "the Linux capabilities of tasks that request none; needs `linux/capabilities` in `isolation`";

@@ -19,7 +19,7 @@ pub const CGROUP_PARENT: &str = "shoal";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IsolationSettings {
     /// `None` selects the defaults that the host supports.
-    pub isolators: Option<Vec<Isolator>>,
+    pub isolators: Option<Vec<Listed>>,
     /// The default and the maximum capabilities of tasks.
     pub capabilities: Capabilities,
     /// Whether all tasks run as the agent's user.
@@ -231,6 +231,41 @@ impl fmt::Display for Isolator {
             write!(f, "={number}")?;
         }
         Ok(())
+    }
+}
+
+/// One entry of `isolation`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listed {
+    /// The isolator that it names.
+    pub isolator: Isolator,
+    /// Whether it has a `+`, which keeps the defaults.
+    pub is_added: bool,
+}
+
+impl Listed {
+    /// Parses an isolator, with or without a leading `+`.
+    ///
+    /// # Errors
+    /// As for [`Isolator::parse`].
+    pub fn parse(text: &str) -> Result<Listed, String> {
+        let added = text.strip_prefix('+');
+        match Isolator::parse(added.unwrap_or(text))? {
+            Isolator::Posix if added.is_some() => {
+                Err("`posix` cannot be added to the default isolators".to_owned())
+            }
+            isolator => Ok(Listed {
+                isolator,
+                is_added: added.is_some(),
+            }),
+        }
+    }
+}
+
+impl fmt::Display for Listed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = if self.is_added { "+" } else { "" };
+        write!(f, "{sign}{}", self.isolator)
     }
 }
 

@@ -34,8 +34,8 @@ use crate::settings::network::Networking;
 pub struct Isolation {
     /// Only those that the host supports.
     isolators: Vec<Isolator>,
-    /// Whether they are the defaults, because `isolation` is not set.
-    pub(crate) is_default: bool,
+    /// How many of them, from the first, are defaults that `isolation` does not name.
+    pub(crate) defaults: usize,
     controllers: Vec<Controller>,
     pub(crate) run_as: RunAs,
     pub(crate) sandbox_access: SandboxAccess,
@@ -71,6 +71,15 @@ impl Isolation {
         // The keeper needs the scope even if no isolator does, and creating it blocks.
         scope::Scope::own();
         Isolation::with(configured, &cgroups::mounted())
+    }
+
+    /// Enables these isolators, and the defaults that the host supports.
+    ///
+    /// # Errors
+    /// The host does not support one of `added`.
+    pub fn adding(added: &[Isolator]) -> Result<Isolation, String> {
+        scope::Scope::own();
+        Isolation::combine(&Isolator::STANDARD, added, &cgroups::mounted())
     }
 
     /// Sets the default and the maximum capabilities of tasks.
@@ -169,21 +178,30 @@ impl Isolation {
     }
 
     fn with(configured: Option<&[Isolator]>, mounted: &[Hierarchy]) -> Result<Isolation, String> {
-        let mut isolation = Isolation {
-            is_default: configured.is_none(),
-            ..Isolation::default()
-        };
-        for isolator in configured.unwrap_or(&Isolator::STANDARD) {
-            let used = isolation.enable(*isolator, mounted);
-            match (used, configured) {
-                (Ok(()), _) => {}
-                (Err(why), Some(_)) => {
-                    return Err(format!("cannot use isolator {isolator}: {why}"));
-                }
-                (Err(why), None) => {
-                    tracing::info!(%isolator, why, "an isolator is unavailable; tasks run without it")
-                }
+        match configured {
+            Some(named) => Isolation::combine(&[], named, mounted),
+            None => Isolation::combine(&Isolator::STANDARD, &[], mounted),
+        }
+    }
+
+    /// A named isolator replaces the default of that name, which may have another number.
+    fn combine(
+        defaults: &[Isolator],
+        named: &[Isolator],
+        mounted: &[Hierarchy],
+    ) -> Result<Isolation, String> {
+        let mut isolation = Isolation::default();
+        for isolator in defaults {
+            if named.iter().all(|it| it.as_str() != isolator.as_str())
+                && let Err(why) = isolation.enable(*isolator, mounted)
+            {
+                tracing::info!(%isolator, why, "an isolator is unavailable; tasks run without it");
             }
+        }
+        isolation.defaults = isolation.isolators.len();
+        for isolator in named {
+            let enabled = isolation.enable(*isolator, mounted);
+            enabled.map_err(|why| format!("cannot use isolator {isolator}: {why}"))?;
         }
         isolation.enable_quotas(mounted);
         Ok(isolation)
@@ -446,6 +464,22 @@ mod tests {
         );
         let why = Isolation::with(Some(&[Isolator::DiskWeights]), &[]).unwrap_err();
         assert!(why.contains("isolator cgroups/blkio/weight: no "), "{why}");
+    }
+
+    #[test]
+    fn an_added_isolator_keeps_the_defaults_and_is_required() {
+        let adding = |isolator| Isolation::combine(&Isolator::STANDARD, &[isolator], &[]);
+        let defaults = Isolation::with(None, &[]).unwrap().isolators;
+        let added = adding(Isolator::Ports).unwrap();
+        assert_eq!(
+            added.isolators,
+            [&defaults[..], &[Isolator::Ports]].concat()
+        );
+        assert_eq!(added.defaults, defaults.len());
+        let named = adding(Isolator::Privileges).unwrap();
+        assert_eq!(named.isolators[named.defaults..], [Isolator::Privileges]);
+        assert_eq!(named.isolators.len(), defaults.len());
+        assert!(adding(Isolator::Memory).is_err());
     }
 
     #[test]

@@ -33,7 +33,7 @@ impl Isolation {
     /// A requested isolator is unknown, unsupported or not allowed.
     pub fn for_task(&self, spec: &TaskSpec) -> Result<IsolatorSet, String> {
         let mut all = self.isolators().to_vec();
-        let defaults = if self.is_default { all.len() } else { 0 };
+        let defaults = self.defaults;
         let mut ask = |isolator: Isolator| {
             let refused = |why| format!("cannot use the requested isolator {isolator}: {why}");
             possible(isolator).map_err(refused)?;
