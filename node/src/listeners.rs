@@ -4,10 +4,12 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use http::Request;
+use http::{Request, StatusCode};
 use shoal_config::node::NodeConfig;
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::socket_owner::Accepted;
 use shoal_host::stop::{self, Stopper};
+use shoal_http::reply;
 use shoal_http::server::{self, Encrypted, Ends, Https, Listener};
 use shoal_pki::TrustStore;
 use shoal_serve_core::authentication::TokenOptional;
@@ -92,7 +94,14 @@ impl Listeners {
                 if trusts_executors && request.extensions().get::<Encrypted>().is_none() {
                     request.extensions_mut().insert(TokenOptional);
                 }
-                dispatch::handle(Arc::clone(&api), door, from, request)
+                let api = Arc::clone(&api);
+                async move {
+                    if let Err(why) = check_local_user(&api, door, from, request.uri().path()) {
+                        let hint = "it runs as root, so it admits only root and the user who started it with sudo";
+                        return reply::problem(StatusCode::FORBIDDEN, why, "", hint);
+                    }
+                    dispatch::handle(api, door, from, request).await
+                }
             };
             tokio::spawn(server::serve_all(listeners, handler, stopped.clone()));
         }
@@ -103,6 +112,28 @@ impl Listeners {
         }
         stopper
     }
+}
+
+/// Applies `dev_user` to the current request. Monitoring and the calls of executors, which run as their tasks' users,
+/// cannot start a command.
+fn check_local_user(api: &Api, door: Door, from: SocketAddr, path: &str) -> Result<(), String> {
+    let Some(user) = api.policy.local_user else {
+        return Ok(());
+    };
+    let is_open = matches!(
+        route::route(door, path).map(|it| it.endpoint),
+        Some(
+            Endpoint::Health
+                | Endpoint::Metrics
+                | Endpoint::Own(Own::Executor)
+                | Endpoint::Driver(Door::Agent)
+        )
+    );
+    if is_open {
+        return Ok(());
+    }
+    let to = server::local_address().ok_or("the connection has no local address")?;
+    Accepted { from, to }.check_owner(user)
 }
 
 /// Binds the ZooKeeper ports, if this node is a master that has any.

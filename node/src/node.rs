@@ -746,6 +746,7 @@ fn policy(config: &NodeConfig) -> Policy {
     };
     Policy {
         reach,
+        local_user: config.plain.dev_user,
         acls: config.acls.clone(),
     }
 }

@@ -21,6 +21,7 @@ pub mod backup_count;
 pub mod backups;
 pub mod bind;
 pub mod check;
+pub mod dev_user;
 pub mod docker;
 pub mod event_handlers;
 mod forwarding;

@@ -363,12 +363,15 @@ pub struct PlainPorts {
     pub http: Option<SocketAddr>,
     /// The address for Serf's RPC clients.
     pub serf_rpc: Option<SocketAddr>,
+    /// The only local user besides root that may use the ports of a development cluster.
+    pub dev_user: Option<u32>,
 }
 
 fn plain_ports(settings: &Settings) -> PlainPorts {
     PlainPorts {
         http: settings.plain_http,
         serf_rpc: settings.serf_rpc,
+        dev_user: settings.dev_user.map(|it| it.0),
     }
 }
 

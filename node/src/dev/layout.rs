@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use shoal_api::Name;
 use shoal_api::agent::HostPort;
+use shoal_config::dev_user::DevUser;
 use shoal_config::key::{KeyFile, NotifyFile, QuorumSize};
 use shoal_config::resources::ConfiguredResources;
 use shoal_config::settings::{self, Settings};
@@ -198,6 +199,8 @@ fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -
         notify: flags.notify.clone().map(NotifyFile),
         prometheus: flags.prometheus.clone(),
         dev_secrets_key_file: (!flags.tls).then(|| data.join(folder::SECRETS_KEY)),
+        // With TLS, tokens keep other users out.
+        dev_user: invoking_user().filter(|_| !flags.tls),
         tls: flags.tls,
         chaos: true,
         // The tunnel listens on all addresses, so the agents cannot share a port.
@@ -207,6 +210,13 @@ fn common(flags: &DevFlags, data: &Path, name: &str, ip: IpAddr, ports: Ports) -
         supervised: flags.masters > 1 || flags.agents > 1 || flags.sites > 0,
         ..Settings::default()
     }
+}
+
+/// If this process is root, the user behind `sudo`, or else root.
+fn invoking_user() -> Option<DevUser> {
+    let sudo = std::env::var("SUDO_UID").ok();
+    let user = DevUser(sudo.and_then(|it| it.parse().ok()).unwrap_or(0));
+    rustix::process::geteuid().is_root().then_some(user)
 }
 
 /// The number of agents, including those of sites.

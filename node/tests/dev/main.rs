@@ -432,3 +432,33 @@ fn prometheus_finds_nothing_wrong() {
     );
     dev.end();
 }
+
+#[test]
+fn a_cluster_of_root_admits_only_root_and_the_user_behind_sudo() {
+    if !rustix::process::geteuid().is_root() {
+        return shoal_testkit::skip("needs root to connect as other users");
+    }
+    let mut dev = Cluster::stopped();
+    let mut sudo = dev.command(&[]);
+    sudo.env("SUDO_UID", "4001");
+    dev.launch(sudo, &[]);
+    let agent = dev.api().replace(":5050", ":5051");
+    let status = |uid: u32, address: &str, path: &str| {
+        let connect = || {
+            // This changes only the new thread.
+            rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(uid)).unwrap();
+            TcpStream::connect(address).unwrap()
+        };
+        let mut stream = std::thread::scope(|scope| scope.spawn(connect).join().unwrap());
+        write!(stream, "GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap();
+        let mut head = [0; 12];
+        stream.read_exact(&mut head).unwrap();
+        text(&head[9..])
+    };
+    for address in [dev.api(), &agent] {
+        let flags = [0, 4001, 4002].map(|uid| status(uid, address, "/flags"));
+        assert_eq!(flags, ["200", "200", "403"]);
+        assert_eq!(status(4002, address, "/health"), "200");
+    }
+    dev.end();
+}

@@ -9,7 +9,7 @@
 //!   processes.
 //! - `signal`, `stop`, `cancel`: signals, node shutdown and cancellation.
 //! - `scripts`, `process_group`: child processes.
-//! - `io_runtime`, `address`, `dial`, `control_socket`: the Tokio runtime, addresses and sockets.
+//! - `io_runtime`, `address`, `dial`, `control_socket`, `socket_owner`: the Tokio runtime, addresses and sockets.
 //! - `failure`, `error_code`, `progress`, `telemetry`: errors, progress bars, logs and metrics.
 //! - `backlog`, `reserve`: bounds on queued bytes; reserved disk space.
 //! - `roles`, `trial`, `text`: a node's roles; upgrade trials; decoding of text files.
@@ -46,6 +46,8 @@ pub mod roles;
 #[cfg(target_os = "linux")]
 pub mod scripts;
 pub mod signal;
+#[cfg(target_os = "linux")]
+pub mod socket_owner;
 pub mod stop;
 pub mod telemetry;
 pub mod text;

@@ -381,6 +381,7 @@ mod tests {
         ("chaos", "true"),
         ("supervised", "true"),
         ("dev_cut_file", "/c"),
+        ("dev_user", "1000"),
         ("require_executor_tokens", "false"),
         ("tags", "db=mongo,rack=a"),
         ("serf_rpc", "127.0.0.1:7373"),

@@ -33,6 +33,7 @@ use shoal_telemetry::settings::{ExtraLabels, HttpUrl, SyslogUrl};
 use crate::api_addresses::ApiAddresses;
 use crate::attributes::Attributes;
 use crate::backup_count::BackupCount;
+use crate::dev_user::DevUser;
 use crate::given_tags::GivenTags;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::http_hosts::HttpHosts;
@@ -343,6 +344,8 @@ settings! {
         "whether a supervisor such as systemd restarts this node after it is killed; `shoal chaos` kills only such nodes";
     dev_cut_file: Option<PathBuf>, Unset("none"), Restart,
         "a file with the ids of the remote nodes that `shoal dev cut` has cut off; set by `shoal dev`, and refused unless the node gossips on loopback";
+    dev_user: Option<DevUser>, Unset("all local users are admitted"), Restart,
+        "the only local user besides root that may use this node; set by `shoal dev` when it runs as root";
     require_executor_tokens: bool, Value("true"), Restart,
         "whether, with `tls`, Mesos executors on this machine must send their token; some libraries, such as pymesos, cannot";
     tags: GivenTags, Unset("none"), Live,

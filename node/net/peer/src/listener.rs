@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use shoal_auth::authorize::Policy;
-use shoal_host::descriptors;
 use shoal_host::stop::Stop;
+use shoal_host::{descriptors, socket_owner};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
@@ -28,6 +28,7 @@ pub async fn serve(
     accepted: mpsc::Sender<Connection>,
     mut stop: Stop,
 ) {
+    let user = policy.local_user;
     let acceptor = match Acceptor::new(me, policy, relay) {
         Ok(acceptor) => Arc::new(acceptor),
         Err(error) => return tracing::error!(%error, "cannot use the node's key on the peer port"),
@@ -36,6 +37,7 @@ pub async fn serve(
     let accepting = async {
         loop {
             match listener.accept().await {
+                Ok((stream, _)) if !socket_owner::admits(user, &stream) => {}
                 Ok((stream, from)) => {
                     let slot = slots.take(from.ip()).await;
                     let (acceptor, accepted) = (Arc::clone(&acceptor), accepted.clone());

@@ -182,6 +182,7 @@ mod tests {
         };
         let nothing = Policy {
             reach: Reach::Loopback,
+            local_user: None,
             acls: Some(Arc::new(Acls::parse(r#"{"permissive": false}"#).unwrap())),
         };
         let everything = Policy::from(Reach::Loopback);

@@ -598,6 +598,7 @@ mod tests {
     fn policy(text: &str) -> Policy {
         Policy {
             reach: Reach::Loopback,
+            local_user: None,
             acls: Some(Arc::new(Acls::parse(text).unwrap())),
         }
     }

@@ -21,6 +21,7 @@ mod streams;
 
 use std::sync::Arc;
 
+use shoal_host::socket_owner;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_serve_core::state::Api;
@@ -55,6 +56,7 @@ async fn serve(listener: TcpListener, api: Arc<Api>, mut stop: Stop) {
             Some(closed) = connections.join_next() => count(closed.unwrap_or(Close::Finished), 1),
             accepted = listener.accept() => match accepted {
                 Ok(_) if connections.len() >= limits::CONNECTIONS => count(Close::Limit, 1),
+                Ok((socket, _)) if !socket_owner::admits(api.policy.local_user, &socket) => {}
                 Ok((socket, from)) => {
                     let client = Client { api: Arc::clone(&api), from, key: None };
                     connections.spawn(connection::serve(socket, client));

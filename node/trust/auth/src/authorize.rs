@@ -71,13 +71,19 @@ impl fmt::Display for Reach {
 pub struct Policy {
     /// The accepted source addresses.
     pub reach: Reach,
+    /// The only local user besides root whose connections the listeners accept. `None` accepts all.
+    pub local_user: Option<u32>,
     /// The ACLs. Without them, everything is allowed.
     pub acls: Option<Arc<Acls>>,
 }
 
 impl From<Reach> for Policy {
     fn from(reach: Reach) -> Policy {
-        Policy { reach, acls: None }
+        Policy {
+            reach,
+            local_user: None,
+            acls: None,
+        }
     }
 }
 
@@ -124,6 +130,7 @@ impl Policy {
     pub fn for_caller(&self, caller: &Caller) -> Policy {
         Policy {
             reach: self.reach,
+            local_user: self.local_user,
             acls: self.acls.clone().filter(|_| caller.grant.is_none()),
         }
     }
@@ -318,6 +325,7 @@ mod tests {
             {"principals": {"type": "NONE"}, "users": {"type": "ANY"}}]}"#;
         let policy = Policy {
             reach: Reach::Loopback,
+            local_user: None,
             acls: Some(Arc::new(Acls::parse(text).unwrap())),
         };
         let ask = |principal, object| {
@@ -341,6 +349,7 @@ mod tests {
         let ask = |text: &str| {
             let policy = Policy {
                 reach: Reach::Loopback,
+                local_user: None,
                 acls: Some(Arc::new(Acls::parse(text).unwrap())),
             };
             let connect = |purpose| {

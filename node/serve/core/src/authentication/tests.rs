@@ -71,6 +71,7 @@ impl Node {
         let board = Arc::new(StatusCache::new(here(), Timestamp::default()));
         let policy = Policy {
             reach: Reach::Insecure,
+            local_user: None,
             acls: acls.map(|text| Arc::new(Acls::parse(text).unwrap())),
         };
         let api = Api::new(board, policy, Facts::default(), Tunnels::new(here()));

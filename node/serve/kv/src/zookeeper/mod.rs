@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use shoal_host::limits::ACCEPT_PAUSE;
+use shoal_host::socket_owner;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_master_shell::drive::mailbox::Mailbox;
@@ -87,6 +88,7 @@ pub fn start(port: Option<Port>, api: &Arc<Api>, master: &Mailbox, stop: &Stop) 
 async fn accept(hub: Rc<Hub>, listener: TcpListener, tls: Option<TlsAcceptor>) {
     loop {
         match listener.accept().await {
+            Ok((stream, _)) if !socket_owner::admits(hub.api.policy.local_user, &stream) => {}
             Ok((stream, from)) => drop(spawn_local(socket::serve(
                 Rc::clone(&hub),
                 stream,
