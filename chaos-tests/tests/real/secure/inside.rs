@@ -87,3 +87,54 @@ fn exec_cp_and_one_off_commands_keep_to_the_permissions_of_a_token() {
     assert!(!cluster.run(&["jobs"]).contains("shop_web"));
     cluster.end();
 }
+
+#[test]
+fn a_team_names_only_its_own_loaded_images_and_those_of_an_admin() {
+    if !rustix::process::getuid().is_root() {
+        return shoal_testkit::skip("images need root");
+    }
+    let cluster = SecureCluster::start(1, 0);
+    let context = |team: &str| cluster.path(&format!("{team}.toml"));
+    for team in ["a", "b"] {
+        let file = format!("--context-file={}", context(team).display());
+        let prefix = format!("--prefix=/{team}");
+        cluster.run(&["token", "create", team, "--role=deployer", &prefix, &file]);
+    }
+    let run = |team: &str, words: &[&str]| {
+        let mut command = cluster.command(words);
+        command.env("SHOAL_CONTEXT", context(team));
+        command.output().unwrap()
+    };
+    let load = ["image", "load", &save(&cluster.path("image"), "1")];
+    assert!(run("a", &load).status.success());
+    let list = cluster.run(&["image", "list", "-o", "json"]);
+    let image = list
+        .split('"')
+        .find(|it| it.starts_with("shoal.internal/"))
+        .unwrap();
+    let apply = |team: &str, kind: &str| {
+        let table = match kind {
+            "service" => format!("[service.\"/{team}/web\"]\ninstances = 0"),
+            _ => format!("[job.{team}_work]\nschedule = \"0 0 1 1 *\""),
+        };
+        let file = cluster.path("app.toml");
+        fs::write(
+            &file,
+            format!("{table}\nimage = \"{image}\"\nuser = \"1000\"\n"),
+        )
+        .unwrap();
+        run(team, &["apply", file.to_str().unwrap()])
+    };
+    for refused in [
+        apply("b", "service"),
+        apply("b", "job"),
+        run("b", &["run", "--image", image, "--", "true"]),
+    ] {
+        let text = said(&refused);
+        assert!(text.contains("may not use the image"), "{text}");
+    }
+    assert!(apply("a", "service").status.success());
+    cluster.run(&load);
+    assert!(apply("b", "service").status.success());
+    cluster.end();
+}

@@ -14,6 +14,7 @@ use shoal_transfer::Gate;
 use shoal_transfer::bundle::{TOP, manifest, too_large};
 use tar::EntryType;
 
+use crate::access::Access;
 use crate::allowance::Allowance;
 use crate::health::RecordWithHealth;
 use crate::layers::{Pinned, name_of, names};
@@ -119,7 +120,7 @@ impl Images {
             record,
             health: crate::health::of_config(b"{}"),
         };
-        self.keep(name, &stored, None, None)
+        self.keep(name, &stored, None, None, &Access::default())
             .map_err(|it| it.to_string())?;
         Ok((stored.record, pinned))
     }

@@ -98,6 +98,9 @@ impl Images {
                 .record(&name)
                 .is_some_and(|it| it.layers.last() == top.as_ref() && it.process == process);
             let (digest, health) = (Some(digest_of(&bytes)), Some(health::of_config(&bytes)));
+            // Private layers have other ids.
+            let matches_cache =
+                matches_cache || self.describe(&name).is_some_and(|it| it.digest == digest);
             Ok(Description {
                 digest,
                 process,
@@ -129,7 +132,7 @@ impl Images {
     /// Caches an image under a second name, unless that name is taken. After an error, that name needs a pull.
     pub(crate) fn alias(&self, known: &ImageName, name: &ImageName) {
         if !self.record_path(name).exists()
-            && let Some(mut record) = self.record(known)
+            && let Some((mut record, access)) = self.record_with_access(known)
             && let Some(Description {
                 digest,
                 health: Some(health),
@@ -139,7 +142,7 @@ impl Images {
         {
             record.name = name.cache_key();
             let stored = RecordWithHealth { record, health };
-            if let Err(error) = self.keep(name, &stored, digest, lowest_port) {
+            if let Err(error) = self.keep(name, &stored, digest, lowest_port, &access) {
                 tracing::warn!(image = %name, %error, "cannot cache an image under this name");
             }
         }

@@ -18,6 +18,7 @@
 //! # Modules
 //!
 //! - `pull`, `sources`, `registry`, `resolved`, `platform`: find an image and choose its platform.
+//! - `access`: which tasks may use a cached image or layer.
 //! - `layout`, `loaded`: images from OCI layouts, `docker save` and `shoal image load`.
 //! - `downloads`, `retry`, `allowance`: resumable downloads; retries; the limits of one pull.
 //!   `downloads::transfer` repeats the request, and `downloads::sink` gives the resume offset.
@@ -34,6 +35,7 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+mod access;
 mod allowance;
 mod attributes;
 pub mod blocking;
@@ -80,6 +82,7 @@ use shoal_file_tree::remove_tree;
 use shoal_host::cancel::Cancel;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 
+use self::access::Access;
 use self::allowance::Allowance;
 use self::downloads::Downloads;
 use self::layers::{Layers, Pinned, digest_in, names_of};
@@ -133,6 +136,15 @@ struct RecordWithPort<'a> {
     record: RecordWithDigest<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lowest_port: Option<u16>,
+}
+
+/// The file of an image. Releases before 0.6 did not write its access.
+#[derive(Serialize)]
+struct RecordWithAccess<'a> {
+    #[serde(flatten)]
+    record: RecordWithPort<'a>,
+    #[serde(flatten)]
+    access: &'a Access,
 }
 
 /// The directory for images in an agent's data directory.
@@ -271,8 +283,9 @@ impl Images {
     ) -> Result<(Record, Pinned<'_>), String> {
         let name = ImageName::of(wanted)?;
         platform::check_host(&name).map_err(|why| failed(wanted, &why))?;
-        let known = self.record(&name).filter(|_| !wanted.fresh);
-        let known = known.and_then(|record| {
+        let known = self.record_with_access(&name);
+        let known = known.filter(|(_, access)| !wanted.fresh && access.admits(wanted));
+        let known = known.and_then(|(record, _)| {
             let names = names_of(&record.layers, first);
             let pinned = self.layers.pin(names.clone());
             let is_here = names.iter().all(|name| self.layers.path(name).is_dir());
@@ -317,11 +330,13 @@ impl Images {
         record: &health::RecordWithHealth,
         digest: Option<Digest>,
         lowest_port: Option<u16>,
+        access: &Access,
     ) -> io::Result<()> {
-        let record = &RecordWithPort {
+        let record = RecordWithPort {
             record: RecordWithDigest { record, digest },
             lowest_port,
         };
+        let record = &RecordWithAccess { record, access };
         let (path, text) = (self.record_path(name), serde_json::to_vec(record)?);
         if fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());

@@ -97,3 +97,6 @@ pub const BUNDLE_ARCHIVE_BYTES: u64 = BUNDLE_BYTES + BUNDLE_ENTRIES * 2048;
 pub const CREDENTIAL_HELPER: Duration = Duration::from_secs(30);
 /// Architectures of one image that are recorded. More: its platforms count as unknown. Ours.
 pub const IMAGE_ARCHITECTURES: usize = 16;
+
+/// The credentials that are remembered for one cached image. Older ones must be accepted by the registry again.
+pub const IMAGE_LOGINS: usize = 64;

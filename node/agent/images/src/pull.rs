@@ -6,9 +6,10 @@ use std::path::Path;
 use shoal_agent::image::{Config, Digest, ImageName};
 use shoal_api::Image;
 
+use crate::access::login_of;
 use crate::allowance::Allowance;
 use crate::downloads::Blob;
-use crate::layers::{Pinned, chain_id, name_of, names_of};
+use crate::layers::{Pinned, name_of, names_of};
 use crate::layout::{Draft, Layout, Part, parse, places};
 use crate::registry::endpoint::Endpoint;
 use crate::registry::login::{self, Login};
@@ -27,6 +28,8 @@ type Pulled<'a> = (Record, Pinned<'a>);
 struct Source<'a> {
     name: &'a ImageName,
     place: &'a str,
+    /// The digest of the task's own credentials, if a registry has accepted them.
+    login: Option<Digest>,
 }
 
 /// An image in one of the agent's sources.
@@ -63,7 +66,14 @@ impl Images {
             }
             Found::Remote(place, resolved, registry) => {
                 crate::platform::check_runnable(registry.map_or(&[][..], |it| &it.architectures))?;
-                self.build_resolved(Source { name, place }, resolved, registry, first, allowance)
+                let login = login_of(wanted);
+                self.build_resolved(
+                    Source { name, place, login },
+                    resolved,
+                    registry,
+                    first,
+                    allowance,
+                )
             }
         })
     }
@@ -166,11 +176,22 @@ impl Images {
             unpack(part, Expected { packed, plain }, tree, allowance)
                 .map_err(|error| error.to_string())
         };
+        // Whoever loaded the image had the blob, but need not have the layer that the configuration names.
+        let scope = |layer: &Part| {
+            let blob = layer.known.as_ref().map(|it| it.0.hexadecimal());
+            name.loaded_id()
+                .map(|id| blob.unwrap_or(id.hexadecimal()).to_owned())
+        };
         self.build(
-            Source { name, place: "" },
+            Source {
+                name,
+                place: "",
+                login: None,
+            },
             draft,
             first,
             allowance,
+            scope,
             unpack_layer,
         )
     }
@@ -234,11 +255,14 @@ impl Images {
                 .and_then(|file| unpack(file, Expected { packed, plain }, tree, allowance))
                 .map_err(|error| error.to_string())
         };
+        // A registry grants access by repository.
+        let scope = (source.login.as_ref()).map(|_| format!("{host}/{}", source.name.repository));
         self.build(
             source,
             &resolved.into_draft(),
             first,
             allowance,
+            |_| scope.clone(),
             unpack_layer,
         )
     }
@@ -246,10 +270,11 @@ impl Images {
     /// Unpacks the missing layers of an image with `unpack_layer`, and then stores its record.
     fn build<Layer>(
         &self,
-        Source { name, place }: Source<'_>,
+        Source { name, place, login }: Source<'_>,
         draft: &Draft<Layer>,
         first: Option<u32>,
         allowance: &Allowance,
+        scope: impl Fn(&Layer) -> Option<String>,
         unpack_layer: impl Fn(&Layer, &Digest, LayerWriter) -> Result<(), String>,
     ) -> Result<Pulled<'_>, String> {
         let config: Config = parse(&draft.config)?;
@@ -259,8 +284,8 @@ impl Images {
         // A layer changes nothing on top of itself. Many images repeat the empty layer.
         wanted.dedup_by_key(|(_, digest)| *digest);
         let mut layers = Vec::new();
-        for (_, digest) in &wanted {
-            layers.push(chain_id(layers.last(), digest));
+        for &(layer, digest) in &wanted {
+            layers.push(self.stored_id(layers.last(), digest, scope(layer).as_deref(), first));
         }
         let pinned = self.layers.pin(names_of(&layers, first));
         let (count, mut lower) = (layers.len(), Vec::new());
@@ -280,11 +305,18 @@ impl Images {
             layers,
             process: config.config.unwrap_or_default(),
         };
+        let access = self.access_after(name, &record, login);
         let health = crate::health::of_config(&draft.config);
         let stored = crate::health::RecordWithHealth { record, health };
         let port = crate::ports::lowest_port(&draft.config);
-        self.keep(name, &stored, Some(crate::digest_of(&draft.config)), port)
-            .map_err(|error| error.to_string())?;
+        self.keep(
+            name,
+            &stored,
+            Some(crate::digest_of(&draft.config)),
+            port,
+            &access,
+        )
+        .map_err(|error| error.to_string())?;
         Ok((stored.record, pinned))
     }
 }

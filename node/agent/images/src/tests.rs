@@ -589,7 +589,7 @@ fn a_pull_authenticates_and_resumes_after_a_broken_connection() {
     let why = provide(None).unwrap_err();
     assert!(why.contains("requires credentials"), "{why}");
     let login = json!({ "auths": { (here.as_str()): { "auth": "YTpi" } } });
-    let root = provide(Some(login)).unwrap();
+    let root = provide(Some(login.clone())).unwrap();
     let file = agent.layers.path(&root.layers[0]).join("a");
     assert_eq!(fs::read_to_string(file).unwrap(), "1");
     let heard = registry.heard.lock().unwrap();
@@ -601,4 +601,15 @@ fn a_pull_authenticates_and_resumes_after_a_broken_connection() {
         elsewhere.clone().all(|line| line.ends_with(' ')),
         "{heard:?}"
     );
+    let asked = heard.len();
+    drop(heard);
+    let cached = Image {
+        login: Some(Bytes::from(login.to_string())),
+        ..Image::named(&format!("{here}/shop/app:1"))
+    };
+    agent.fetch(&cached, None, &Cancel::default()).unwrap();
+    assert_eq!(registry.heard.lock().unwrap().len(), asked);
+    for other in [None, Some(json!({}))] {
+        assert!(provide(other).unwrap_err().contains("requires credentials"));
+    }
 }

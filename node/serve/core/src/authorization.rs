@@ -261,6 +261,8 @@ pub fn define(
             caller.check_prefix(action, |prefix| prefix.covers(path))?;
         }
     }
+    let running = old.into_iter().flat_map(Workload::of_service);
+    crate::loaded_images::may_run(caller, state, Workload::of_service(new), running)?;
     crate::teams::may_define(caller, state, new, old)
 }
 

@@ -6,6 +6,7 @@ use shoal_api::job::Trigger;
 use shoal_api::service::{Deployed, DeploymentId};
 use shoal_api::{Feature, FormatLevel, ServiceId};
 use shoal_auth::authorize::{Caller, Denied, Policy};
+use shoal_auth::workload::Workload;
 use shoal_builtin::jobs::JobRow;
 use shoal_builtin::services::{ActionKind, Attribution, DeploymentRow, ServiceChange};
 use shoal_builtin::{Services, ServicesCommand};
@@ -69,6 +70,9 @@ pub fn may_write_job(
         shoal_api::nfs::mounts(&job.demands),
     )?;
     let old = jobs.job(&job.name);
+    let task = Workload::of_template(&job.spec.task, &job.demands);
+    let known = old.map(|it| Workload::of_template(&it.spec.task, jobs.demands_of(it.number)));
+    crate::loaded_images::may_run(caller, state, [task], known)?;
     authorization::define_job(caller, state, &job.spec, old.map(|it| &*it.spec))?;
     if let Trigger::Parents(parents) = &job.spec.trigger {
         let known = old.map_or(&[][..], JobRow::parents);

@@ -45,6 +45,7 @@ pub mod lease;
 pub mod limits;
 pub mod lines;
 pub mod listing;
+pub mod loaded_images;
 pub mod moment;
 pub mod offsite;
 pub mod origin;

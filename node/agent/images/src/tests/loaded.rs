@@ -82,3 +82,37 @@ fn bad_archives_and_other_platforms_are_refused() {
         .unwrap_err();
     assert!(error.contains("available: windows/"), "{error}");
 }
+
+#[test]
+fn a_configuration_cannot_name_the_layer_of_another_loaded_image() {
+    if !is_root() {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let agent = agent(home.path(), home.path());
+    let [private, other] = ["private", "other"].map(|text| layer(&[("file", FILE, text)]));
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+    gzip.write_all(&other).unwrap();
+    let manifest = json!([{ "Config": "config", "RepoTags": ["web:1"], "Layers": ["layer"] }]);
+    let architecture = shoal_api::image::architecture_name(std::env::consts::ARCH);
+    let rootfs = json!({ "diff_ids": [digest_of(&private)] });
+    let config = json!({ "os": "linux", "architecture": architecture, "rootfs": rootfs });
+    let run = |content: Vec<u8>| {
+        let mut archive = tar::Builder::new(Vec::new());
+        for (name, bytes) in [
+            ("manifest.json", manifest.to_string().into_bytes()),
+            ("config", config.to_string().into_bytes()),
+            ("layer", content),
+        ] {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(bytes.len() as u64);
+            archive.append_data(&mut header, name, &bytes[..]).unwrap();
+        }
+        let loaded = agent.load(&archive.into_inner().unwrap()[..]).unwrap();
+        let image = Image::named(&format!("shoal.internal/web:1@{}", loaded[0].1));
+        agent.fetch(&image, None, &Cancel::default())
+    };
+    run(private).unwrap();
+    let why = run(gzip.finish().unwrap()).unwrap_err();
+    assert!(why.contains("not match the image configuration"), "{why}");
+}

@@ -7,12 +7,14 @@ use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_api::job::JobName;
 use shoal_auth::authorize::{Caller, Denied, Sight};
+use shoal_auth::workload::Workload;
 use shoal_controllers::rollouts::Member;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::State;
 use shoal_serve_core::authorization;
+use shoal_serve_core::loaded_images;
 use shoal_serve_core::review::Review;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::teams::may_mount;
@@ -77,6 +79,8 @@ impl Permit<'_> {
                     allowed(authorization::define(self.caller, state, &app.spec, None))
                 }
                 Member::Job(job) => {
+                    let task = Workload::of_template(&job.spec.task, &job.demands);
+                    allowed(loaded_images::may_run(self.caller, state, [task], None))?;
                     allowed(authorization::define_job(
                         self.caller,
                         state,

@@ -16,6 +16,7 @@ use shoal_client::secrets::RunSecret;
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request, State};
 use shoal_serve_core::authorization::demanded_role;
+use shoal_serve_core::loaded_images;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunTask};
 use shoal_workload::model::Constraint;
@@ -169,6 +170,12 @@ pub(super) async fn create_run(call: &Call<'_>) -> Outcome {
         let (state, prefix) = (call.view().await?.state, call.caller.prefix());
         super::images::records::visible(&state, prefix)
             .resolve(prefix.map_or(&run.name, |it| it.stem()), image);
+        let image = Image::named(image);
+        let task = Workload {
+            image: Some(&image),
+            ..Workload::default()
+        };
+        allowed(loaded_images::may_run(call.caller, &state, [task], None))?;
     }
     let secrets = secrets(&run.secrets).map_err(bad)?;
     let demands = demands(&run).map_err(bad)?;

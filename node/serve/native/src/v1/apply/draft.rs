@@ -8,6 +8,7 @@ use shoal_api::ServiceId;
 use shoal_api::job::{JobSpec, Trigger};
 use shoal_api::service::Deployed;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object};
+use shoal_auth::workload::Workload;
 use shoal_builtin::jobs::WriteMode;
 use shoal_builtin::services::{Moment, ServiceChange};
 use shoal_chronos::Job;
@@ -20,6 +21,7 @@ use shoal_master::batch::{Staged, Step};
 use shoal_master::limits::ASKED_BYTES;
 use shoal_master::{Refused, View};
 use shoal_serve_core::limits::LANES;
+use shoal_serve_core::loaded_images;
 use shoal_serve_core::review::{Review, with_refusals};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{changes, lanes};
@@ -222,6 +224,10 @@ impl Planner {
                 lanes::may_manage(&self.api, &self.caller, name, spec)
                     .map_err(about("lane", name))?;
             }
+            let [new, known] = [Some(&spec), old.iter().flatten().next()]
+                .map(|it| it.map(|it| Workload::of_template(&it.task, &it.demands)));
+            loaded_images::may_run(&self.caller, &self.view.state, new, known)
+                .map_err(about("lane", name))?;
             shoal_serve_core::teams::may_take_role(
                 &self.caller,
                 &self.view.state,

@@ -4,6 +4,7 @@ use shoal_agent::image::{ImageName, LOADED_HOST};
 use shoal_auth::prefix::Prefix;
 pub use shoal_controllers::images::record::{ImageRecord, id_in};
 use shoal_master::State;
+use shoal_serve_core::loaded_images::is_visible;
 use shoal_v1::images::{ImageList, LoadedImage};
 
 /// Whether `name` is a spelling of an image's name.
@@ -50,11 +51,7 @@ pub fn describe(image: ImageRecord, state: &State) -> Option<LoadedImage> {
 /// The images that the workloads of a caller with this prefix can name.
 pub fn visible(state: &State, caller: Option<&Prefix>) -> ImageList {
     let all = state.records.list::<ImageRecord>().map(|(_, it)| it);
-    let all = all.filter(|it| {
-        caller
-            .zip(it.prefix.as_deref())
-            .is_none_or(|(own, it)| own.covers(it) || own.is_below(it))
-    });
+    let all = all.filter(|it| caller.is_none_or(|own| is_visible(it, own)));
     ImageList {
         images: all.filter_map(|it| describe(it, state)).collect(),
     }
