@@ -152,11 +152,54 @@ impl Claim {
         voter: &Voter,
         vote: impl Fn(NodeId) -> Option<Vote>,
     ) -> bool {
+        // The plan can drop `exclusive` before the first membership is confirmed, and the holder still needs renewals.
+        let is_renewal = now < self.until;
         let is_unanimous = voter
             .members()
-            .all(|node| vote(node).is_some_and(|it| it.is_informed));
-        let counts = |it: Vote| !it.is_new || is_unanimous || now < self.until;
+            .all(|node| vote(node).is_some_and(|it| it.is_informed || is_renewal));
+        let counts = |it: Vote| !it.is_new || is_unanimous || is_renewal;
         (is_unanimous || !voter.needs_all())
             && voter.is_majority(|node| vote(node).is_some_and(counts))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn members_whose_plan_dropped_the_service_renew_a_first_lease_but_grant_none() {
+        let (nodes, mut voter) = ([1, 2, 3].map(NodeId), Voter::default());
+        voter.adopt(&nodes, Instant::ZERO);
+        let at = |seconds: u64| Instant::ZERO + Duration::from_secs(seconds);
+        let want = Want {
+            service: "/db".to_owned(),
+            task: "db.1".to_owned(),
+            duration: Duration::from_secs(20),
+            has_process: true,
+            asks_hand_back: false,
+        };
+        let mut claim = Claim::new(want, 1, Instant::ZERO);
+        let mut round = |now: u64, is_informed: bool| {
+            let request = Request {
+                sent: at(now).as_nanos(),
+                kind: Kind::Claim.into(),
+                ..Request::default()
+            };
+            let vote = Vote {
+                is_informed,
+                ..Vote::default()
+            };
+            for node in nodes {
+                claim.count(node, &request, (vote, voter.digest()), at(now + 18));
+            }
+            claim.advance(at(now), &voter);
+            claim.until
+        };
+        assert_eq!(round(1, false), Instant::ZERO);
+        assert_eq!(round(2, true), at(20));
+        assert_eq!(round(3, false), at(21));
     }
 }
