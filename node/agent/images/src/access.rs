@@ -1,7 +1,7 @@
 //! Decides which tasks may use a cached image or layer without asking its source.
 //!
 //! An image that was pulled without a task's own credentials is open to all tasks, because any task could pull it. The
-//! masters decide who may name a loaded image.
+//! masters decide which tokens may name a loaded image.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ use shoal_api::Image;
 use crate::layers::{chain_id, name_of};
 use crate::{Images, Record, digest_of, limits};
 
-/// The part of an image's file that says who may use it.
+/// The part of an image's file that restricts it to certain credentials.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Access {
     /// The digests of the credentials that the registry has accepted, the newest first. Empty if the image is open.
@@ -40,7 +40,7 @@ impl Images {
         Some((record, serde_json::from_slice(&text).ok()?))
     }
 
-    /// Who may use an image after a pull with `login`. Earlier access lasts while the content is the same.
+    /// The access to an image after a pull with `login`. Earlier access lasts while the content is the same.
     pub(crate) fn access_after(
         &self,
         name: &ImageName,

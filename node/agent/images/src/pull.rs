@@ -176,7 +176,7 @@ impl Images {
             unpack(part, Expected { packed, plain }, tree, allowance)
                 .map_err(|error| error.to_string())
         };
-        // Whoever loaded the image had the blob, but need not have the layer that the configuration names.
+        // Loading an image proves access to its blobs, but not to the layers that its configuration names.
         let scope = |layer: &Part| {
             let blob = layer.known.as_ref().map(|it| it.0.hexadecimal());
             name.loaded_id()

@@ -20,7 +20,7 @@ const STATE_AT: usize = 17;
 const UID_AT: usize = 80;
 const INODE_AT: usize = 84;
 
-/// Whether root or `user` opened an accepted stream. Without a `user`, everybody is admitted. A refusal is logged.
+/// Whether root or `user` opened an accepted stream. Without a `user`, every stream passes. A refusal is logged.
 pub fn admits(user: Option<u32>, stream: &TcpStream) -> bool {
     let Some(user) = user else {
         return true;
@@ -46,7 +46,7 @@ impl Accepted {
     /// Checks that root or `user` opened it.
     ///
     /// # Errors
-    /// Who else did, or why that is unknown.
+    /// The uid of another owner, or the cause of a failed lookup.
     pub fn check_owner(self, user: u32) -> Result<(), String> {
         match self.owner() {
             Ok(owner) if owner == 0 || owner == user => Ok(()),
@@ -71,7 +71,7 @@ impl Accepted {
             let code = i32::from_ne_bytes(word(ERROR_AT));
             return Err(io::Error::from_raw_os_error(-code));
         }
-        // A closed socket can have uid 0, whoever opened it. Without a connection, the lookup can match a listener.
+        // A closed socket of any user can report uid 0. Without a connection, the lookup can match a listener.
         match word(INODE_AT) == [0; 4] || answer[STATE_AT] == TCP_LISTEN {
             true => Err(io::ErrorKind::NotConnected.into()),
             false => Ok(u32::from_ne_bytes(word(UID_AT))),
